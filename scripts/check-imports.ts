@@ -93,7 +93,7 @@ const STORE_ORDER: readonly string[] = [
   'arity.ts scope.ts estimate.ts budget.ts lease-effects.ts slot-locks.ts waiting-calls.ts',
   'acl scripts migration commands table.ts encoding',
   'census.ts preconditions.ts skipping.ts apply-batch.ts participant.ts store-state.ts state-machine.ts',
-  'testing',
+  'reply-size.ts testing',
 ].flatMap((group) => group.split(' '));
 
 const ORDERS: Readonly<Record<string, readonly string[]>> = { server: SERVER_ORDER, store: STORE_ORDER };
@@ -197,6 +197,8 @@ export function violations(root: string): string[] {
 function placeOf(path: string): string {
   const [layer, ...parts] = path.split('/');
   if (layer === 'store') return parts[0] ?? '';
+  // The subfolders of the engine group its files by topic, and have no order.
+  if (parts[0] === 'engine') return 'engine';
   const inLayer = parts.join('/');
   return SERVER_ORDER.includes(inLayer) ? inLayer : dirname(inLayer);
 }

@@ -51,6 +51,7 @@ import { Driver, ELECTION_HEARTBEATS } from './engine/driver.ts';
 import { forwardedBytesMax, runForwarded } from './routing/leader.ts';
 import { DeadlineChecker, Deadlines, type SendRpc, TRANSIT_MS_MAX } from './routing/deadlines.ts';
 import { Forwarder } from './routing/follower.ts';
+import { ownShard } from './routing/target.ts';
 import { addBootstrapRoute, type BootstrapNode, type InitialLog } from './cluster/bootstrap.ts';
 import { OwnUrl } from './cluster/own-url.ts';
 import { bootstrapOf, checkMembers, joinOrBootstrap } from './cluster/startup.ts';
@@ -627,7 +628,13 @@ class Server {
         deadlines.prepare(leader, engine.term);
     };
     this.#timers.push(systemClock.every(TRANSIT_MS_MAX, readClock));
-    return new Forwarder({ self: engine.id, engine, clock: systemClock, ask, deadlines, interruptions });
+    return new Forwarder({
+      target: ownShard(engine.id, engine),
+      clock: systemClock,
+      ask,
+      deadlines,
+      interruptions,
+    });
   }
 
   async #listenToClients(

@@ -243,6 +243,9 @@ export class WriteBudget {
   }
 }
 
+/** Counting time as bytes limits the trial runs for one MiB of replies to about 8 ms. */
+const STEPS_PER_MEASURED_BYTE = 8;
+
 /**
  * The budget of a read, or of all reads of a transaction. A read that exceeds it gets an error as its reply.
  */
@@ -292,6 +295,23 @@ export class ReadBudget {
     if (error.reason === 'work') reply.error(reportStop('work', tooManyReadSteps(this.#stepsMax)));
     else
       reply.error(`${needsMore(this.#bytes)}. Read less in one request, or give the node ${LARGER_MEMORY}`);
+  }
+
+  /** See `StateMachine.measureRead`. */
+  measure(bytesMax: number, stepsMax: number, read: (reply: ReplyWriter) => void): number {
+    meter.left = bytesMax;
+    meter.steps = 0;
+    meter.stepsMax = stepsMax;
+    try {
+      read(this.#buffer);
+      return Math.max(this.#buffer.bytes, Math.ceil(meter.steps / STEPS_PER_MEASURED_BYTE));
+    } catch (error) {
+      if (error instanceof RequestStopped) return Infinity;
+      throw error;
+    } finally {
+      this.#pause();
+      this.#buffer.clear();
+    }
   }
 
   #pause(): void {

@@ -80,6 +80,8 @@ export const FORMAT_OF = {
   forwardingDeadlines: 10,
   /** A proxy can ask the leader how many nodes have an entry. */
   replicaCounts: 10,
+  /** The leader hands back forwarded requests that have large replies before a write, or wait for a slice. */
+  leaderSplitsGroups: 10,
   /** An idempotent write whose key may have been evicted is rejected. */
   idempotencyHorizon: 10,
   /** No charge depends on how a value is stored, and work that every node skips is not charged. */

@@ -608,6 +608,27 @@ export class StateMachine extends StoreState {
     return this.#mayWait(this.reads, () => this.read(command, args, reply, now, database));
   }
 
+  /**
+   * Runs a read as a trial, without counting its lookups. Returns about how many bytes its reply has, but
+   * more for a slow read, and `Infinity` if it takes more than `stepsMax`.
+   */
+  measureRead({ command, args }: Call, database: number, stepsMax: number): number {
+    const { reads } = this;
+    const { rejections } = reads;
+    const { usage } = this.databases;
+    const { hits, misses } = usage;
+    this.#beginRequest();
+    reads.keyspace = this.databases.at(database);
+    reads.now = this.logTime;
+    const bytes = this.#readBudget.measure(this.readBytes, stepsMax, (reply) =>
+      runCommand(command, reads, args, reply),
+    );
+    reads.rejections = rejections;
+    usage.hits = hits;
+    usage.misses = misses;
+    return bytes;
+  }
+
   /** As `executeTransaction` for calls that only read. */
   readTransaction(
     calls: readonly Call[],

@@ -1,4 +1,6 @@
-/** A burst of cheap requests takes a constant number of log entries, and has the same replies, on every route. */
+/**
+ * A burst of cheap requests takes a constant number of log entries, and has the same replies, on every route.
+ */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { call, lines, RespClient, type WireReply } from '../support/resp-client.ts';
 import { Cluster, type NodeProcess } from './cluster.ts';
@@ -9,7 +11,9 @@ const [NEAR, FAR] = ['{b}', '{a}'];
 const LARGE = 'x'.repeat(300_000);
 
 interface Row {
-  /** The commands of one repetition, each with its reply. `key` is new for each pipeline; `n` counts from 1. */
+  /**
+   * The commands of one repetition, each with its reply. `key` is new for each pipeline; `n` counts from 1.
+   */
   readonly step: (key: string, n: number) => [string, WireReply][];
   readonly setup?: (key: string) => string[];
   readonly repetitions?: number;

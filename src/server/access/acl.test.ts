@@ -10,7 +10,7 @@ import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import { Recorder } from '../../store/testing/harness.ts';
 import { REPLIED } from '../engine/outcome.ts';
-import { NODE_CLIENT, permitted, type Request } from '../engine/request.ts';
+import { NODE_CLIENT, permitted, reportOutcome, type Request } from '../engine/request.ts';
 import { decodeOutcomes, encodeRequests, type ForwardableRequest } from '../routing/codec.ts';
 import { runForwarded } from '../routing/leader.ts';
 import { UNDELAYED_FAILURES } from './denial-logger.ts';
@@ -413,7 +413,7 @@ describe('revoked permissions', () => {
     ['a subscription', ['SUBSCRIBE news'], [NO_CHANNEL]],
   ])('apply to a request that is in flight: %s', async (_what, lines, replies) => {
     client.request(...lines);
-    await engine.whenOpen(lines.length);
+    await engine.whenOpen(lines.filter((line) => line !== 'PING').length);
     takeKeys();
     run(engine, ['SET', 'a', 'private']);
     engine.holding = false;
@@ -492,7 +492,7 @@ describe('a follower', () => {
     // The leader has run the command, and this node has not applied it yet.
     request!.client.reply.ok();
     engine.holding = true;
-    request!.client.complete(request!, REPLIED);
+    reportOutcome(request!, REPLIED);
     await admin.expect('+OK');
     client.request('AUTH ann pw');
     await engine.whenOpen(2);
@@ -528,7 +528,7 @@ describe('a follower', () => {
     engine.settle();
     await client.expect(WRONG);
     request!.client.reply.ok();
-    request!.client.complete(request!, REPLIED);
+    reportOutcome(request!, REPLIED);
     await admin.expect('+OK');
   });
 
@@ -557,7 +557,7 @@ describe('a follower', () => {
       );
       for (const outcome of decodeOutcomes(outcomes))
         if (outcome.kind === 'reply') writeEncodedReply(new ByteReader(outcome.reply), replies);
-      for (const request of all) request.client.complete(request, REPLIED);
+      for (const request of all) reportOutcome(request, REPLIED);
     }
     const noScript = new Error('ERR ACL failure in script: No permissions to access a key');
     expect(replies.replies).toEqual([
@@ -578,7 +578,7 @@ describe('a follower', () => {
     );
     if (outcome?.kind === 'reply') writeEncodedReply(new ByteReader(outcome.reply), replies);
     expect(replies.replies.at(-1)).toEqual(new Error('NOAUTH Authentication required.'));
-    request.client.complete(request, REPLIED);
+    reportOutcome(request, REPLIED);
   });
 
   test('does not forward a request as `default` when its user was deleted in the meantime', async () => {
@@ -598,7 +598,7 @@ describe('a follower', () => {
     expect(await replyOf(leader, today, request, leader.store.appliedIndex)).toEqual(
       new Error('NOAUTH Authentication required.'),
     );
-    request.client.complete(request, REPLIED);
+    reportOutcome(request, REPLIED);
   });
 
   test('does not forward requests of a deleted user as a new user of the same name', async () => {
@@ -621,7 +621,7 @@ describe('a follower', () => {
     expect(await ask(1)).toBe('notRun');
     for (const change of changes.slice(1)) run(engine, `ACL ${change}`.split(' '));
     expect(await ask(3)).toEqual(new Error('NOAUTH Authentication required.'));
-    request.client.complete(request, REPLIED);
+    reportOutcome(request, REPLIED);
   });
 
   test('that lags logs out only the clients that connected after a password became required', async () => {
@@ -657,7 +657,7 @@ describe('a follower', () => {
     run(engine, ['ACL', 'SETUSER', 'default', 'off']);
     for (const run of engine.whenFreshCalls.splice(0)) run();
     expect(await ask()).toEqual(new Error('NOAUTH Authentication required.'));
-    request.client.complete(request, REPLIED);
+    reportOutcome(request, REPLIED);
   });
 
   test('sends no more replies to a user that is deleted while the node catches up', async () => {

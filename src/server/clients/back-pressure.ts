@@ -5,6 +5,7 @@
  */
 import { heapBytes } from '../../memory/heap.ts';
 import type { ReplicaRequest } from '../commands/context.ts';
+import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
 import type { RespWriter } from '../resp/writer.ts';
 
 /** Pending requests of one connection. At this number, all get their replies before more are parsed. */
@@ -13,8 +14,6 @@ export const PENDING_REQUESTS_MAX = 8_192;
 export const PIPELINE_BYTES_MAX: number = Math.min(8 * 1024 * 1024, heapBytes() / 48);
 /** Bytes that may arrive while parsing is stalled. Beyond this, the socket is no longer read. */
 export const UNPARSED_BYTES_MAX: number = 128 * 1024;
-/** Unsent bytes of replies. Beyond this, nothing is parsed or read until the client has received them all. */
-export const UNSENT_BYTES_SOFT: number = 1024 * 1024;
 
 export const NOTHING = (): void => {};
 
@@ -48,7 +47,7 @@ export class BackPressure {
       this.#draining ||
       this.#awaitsMemory ||
       this.#awaitsReservation ||
-      this.#writer.length > UNSENT_BYTES_SOFT
+      this.#writer.length > CLIENT_REPLY_BYTES
     );
   }
 

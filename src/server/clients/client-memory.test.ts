@@ -1,7 +1,7 @@
 import { beforeEach, expect, test, vi } from 'vitest';
 import { ClientMemory, type MemoryHolder } from '../client-memory.ts';
 import { BACKPRESSURE, REPLIED, writeCopiedReply } from '../engine/outcome.ts';
-import type { Request } from '../engine/request.ts';
+import { reportOutcome, type Request } from '../engine/request.ts';
 import { encode as encodeReply } from '../transactions/split-replies.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
@@ -174,7 +174,7 @@ test('large forwarded values count immediately, as they are not shared with the 
   let replied = 0;
   const submit = (request: Request): void => {
     const encoded = encodeReply((reply) => reply.bulk('p'.repeat(20 * MAX)));
-    request.client.complete(request, writeCopiedReply(request.client.reply, encoded, false));
+    reportOutcome(request, writeCopiedReply(request.client.reply, encoded, false));
     replied += 1;
   };
   const port = await openPort(engine, { memory, proxy: true, forwarder: { submit } });
@@ -200,11 +200,11 @@ test('a reservation lasts until all replies of its response are counted', async 
   await expect.poll(() => sent.length).toBe(2);
   const { client } = sent[0]!;
   client.flowControl!.replyLimit!.withheld(MAX / 2);
-  for (const request of sent.splice(0)) client.complete(request, BACKPRESSURE);
+  for (const request of sent.splice(0)) reportOutcome(request, BACKPRESSURE);
   await expect.poll(() => sent.length).toBeGreaterThan(0);
   const counted = vi.spyOn(memory, 'countReserved');
   client.reply.ok();
-  client.complete(sent[0]!, REPLIED);
+  reportOutcome(sent[0]!, REPLIED);
   expect([counted.mock.calls, client.flowControl!.replyLimit!.isGranted]).toEqual([[], false]);
   await expect.poll(() => counted.mock.calls).toEqual([[-MAX / 2]]);
 });

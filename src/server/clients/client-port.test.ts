@@ -8,7 +8,7 @@ import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
 import type { ClientPort } from './client-port.ts';
 import { BACKPRESSURE, NOT_LEADER, REPLIED } from '../engine/outcome.ts';
-import type { Request } from '../engine/request.ts';
+import { reportOutcome, type Request } from '../engine/request.ts';
 import { connectTo, openPort, type TestPortOptions } from '../testing/port.ts';
 import { encode, type RawClient } from '../testing/socket.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
@@ -83,12 +83,11 @@ describe('pipelining', () => {
     await redis.exchange(['GET a', '$-1'], ['PING', '+PONG'], ['SET a 1', '+OK'], ['GET a', '$1\r\n1']);
     expect(engine.taken.map(({ lane, request }) => `${lane} ${request.kind}`)).toEqual([
       'log command',
-      'log text',
       'log command',
       'log command',
     ]);
     await redis.exchange(['GET a', '$1\r\n1'], ['GET b', '$-1']);
-    expect(engine.taken.slice(4).map(({ lane }) => lane)).toEqual(['read', 'read']);
+    expect(engine.taken.slice(3).map(({ lane }) => lane)).toEqual(['read', 'read']);
   });
 
   test('a write waits for the reads before it', async () => {
@@ -455,8 +454,8 @@ describe('WATCH', () => {
     await arrived();
     engine.settle();
     await redis.expect('$-1');
-    await engine.whenOpen(3);
-    expect(engine.taken.map(({ request }) => request.kind)).toEqual(['command', 'command', 'watch', 'text']);
+    await engine.whenOpen(2);
+    expect(engine.taken.map(({ request }) => request.kind)).toEqual(['command', 'command', 'watch']);
     engine.settle();
     await engine.whenOpen(1);
     engine.settle();
@@ -505,10 +504,10 @@ describe('a node that is not the leader', () => {
     await restart({ forwarder: { submit: (request) => forwarded.push(request) } });
     engine.holding = true;
     redis.request('GET foo', 'DBSIZE', 'PING');
-    await engine.whenOpen(3);
+    await engine.whenOpen(2);
     engine.depose(OTHER);
     await redis.expect('-MOVED 12182 127.0.0.1:7002');
-    await until(() => forwarded.length >= 2);
+    await until(() => forwarded.length >= 1);
     engine.holding = false;
     for (const request of forwarded) engine.submit('log', request);
     await redis.expect(':0', '+PONG');
@@ -540,7 +539,7 @@ describe('a node that is not the leader', () => {
   test('after losing leadership, replies to pending requests in order and redirects later ones', async () => {
     engine.holding = true;
     redis.request('SET foo 1', 'GET foo', 'NOPE');
-    await engine.whenOpen(3);
+    await engine.whenOpen(2);
     engine.depose(OTHER);
     redis.request('GET foo');
     await redis.expect(
@@ -558,7 +557,7 @@ describe('a node that is not the leader', () => {
     engine.holding = true;
     redis.request('SET foo 2', 'PING', 'SET foo 3');
     reader.request('GET foo');
-    await engine.whenOpen(4);
+    await engine.whenOpen(3);
     const rest = redis.closed();
     engine.depose(OTHER);
     expect(await rest).toBe('');
@@ -621,8 +620,8 @@ describe('a follower that forwards', () => {
       if (request.kind === 'text') request.write(request.client.reply);
       else if (request.kind === 'watch') request.client.reply.ok();
       else request.client.reply.simple(request.kind === 'command' ? request.args.join(' ') : 'EXEC');
+      reportOutcome(request, REPLIED);
     }
-    for (const request of requests) request.client.complete(request, REPLIED);
   }
 
   async function whenForwarded(count: number): Promise<void> {
@@ -631,11 +630,11 @@ describe('a follower that forwards', () => {
 
   test('resubmits, in order, the requests that the leader postponed', async () => {
     redis.request('GET a', 'GET b', 'PING', 'GET c', 'SET d 1', 'GET d');
-    await whenForwarded(6);
+    await whenForwarded(5);
     const [first, ...rest] = forwarded.splice(0) as [Request, ...Request[]];
     first.client.reply.simple('GET a');
-    first.client.complete(first, REPLIED);
-    for (const request of rest) request.client.complete(request, BACKPRESSURE);
+    reportOutcome(first, REPLIED);
+    for (const request of rest) reportOutcome(request, BACKPRESSURE);
     await redis.expect('+GET a');
     for (let replied = 0; replied < rest.length; ) {
       await whenForwarded(1);
@@ -647,7 +646,7 @@ describe('a follower that forwards', () => {
 
   test('forwards reads, writes, WATCH and transactions, and keeps local replies in order', async () => {
     redis.request('SET a 1', 'PING', 'GET a', 'NOPE', 'MULTI', 'INCR a', 'EXEC');
-    await whenForwarded(7);
+    await whenForwarded(3);
     expect(engine.taken).toEqual([]);
     reply();
     await redis.expect(
@@ -693,32 +692,33 @@ describe('a follower that forwards', () => {
     engine.leading = true;
     engine.holding = true;
     redis.request('SET a 1', 'PING', 'GET a');
-    await engine.whenOpen(3);
+    await engine.whenOpen(2);
     engine.rejectPending();
     engine.leading = false;
-    await whenForwarded(3);
+    await whenForwarded(2);
     reply();
     await redis.expect('+SET a 1', '+PONG', '+GET a');
   });
 
-  test('during a leadership transfer, rejects a request if a later one has already run', async () => {
+  test('during a leadership transfer, runs no write after one that it has rejected', async () => {
     engine.leading = true;
     engine.holding = true;
     redis.request('SET a 1', 'PING');
-    await engine.whenOpen(2);
+    await engine.whenOpen(1);
     redis.request('SET a 2');
-    await engine.whenOpen(3);
-    engine.rejectPending(2);
+    await engine.whenOpen(2);
+    engine.rejectPending(1);
     engine.settle();
-    await redis.expect('-CLUSTERDOWN The cluster is down: no leader known', '+PONG', '+OK');
-    expect(forwarded).toEqual([]);
+    await whenForwarded(2);
+    reply();
+    await redis.expect('+SET a 1', '+PONG', '+SET a 2');
   });
 
   test('replies with CLUSTERDOWN instead of a redirect when a request is rejected', async () => {
     redis.request('SET a 1', 'GET a');
     await whenForwarded(2);
     for (const request of forwarded.splice(0)) {
-      request.client.complete(request, NOT_LEADER);
+      reportOutcome(request, NOT_LEADER);
     }
     const down = '-CLUSTERDOWN The cluster is down: no leader known';
     await redis.expect(down, down);
@@ -892,10 +892,10 @@ describe('protocols', () => {
   test('a protocol error is reported after the earlier replies, then the connection closes', async () => {
     engine.holding = true;
     redis.send(`${encode(['SET', 'a', '1'])}*1\r\n#\r\n${encode(['SET', 'a', '2'])}`);
-    await engine.whenOpen(2);
+    await engine.whenOpen(1);
     engine.settle();
     expect(await redis.closed()).toBe("+OK\r\n-ERR Protocol error: expected '$', got '#'\r\n");
-    expect(engine.taken).toHaveLength(2);
+    expect(engine.taken).toHaveLength(1);
   });
 
   test('QUIT replies after the earlier requests, and no later request runs', async () => {

@@ -48,6 +48,8 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   heldUntil: number;
   /** Counts the oldest pending request as completed. */
   endPending(): void;
+  /** Called when pending requests are completed or handed back. Schedules the connection's turn. */
+  onOutcome(): void;
   disconnect(): void;
   countMemory(): void;
 }

@@ -30,7 +30,8 @@ import type { ReplyWriter } from '../../store/reply.ts';
 import type { Command, LocalCommand, ClientConnection, ReplicaRequest } from '../commands/context.ts';
 import type { Ending } from '../engine/blocking/blocked-clients.ts';
 import { CANCELLED, LOST, type Outcome } from '../engine/outcome.ts';
-import type { Client, FlowControl, Request } from '../engine/request.ts';
+import type { Client, FlowControl, Request, RequestGroup } from '../engine/request.ts';
+import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
 import type { Tracker } from '../pubsub/tracking.ts';
@@ -39,7 +40,7 @@ import type { Push } from '../resp/push.ts';
 import { OUTPUT_BYTES_MAX, RespWriter } from '../resp/writer.ts';
 import { Output } from '../sockets/output.ts';
 import { readFrom } from '../../transport/raw-socket.ts';
-import { BackPressure, NOTHING, UNPARSED_BYTES_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
+import { BackPressure, NOTHING, UNPARSED_BYTES_MAX } from './back-pressure.ts';
 import { CONNECTION_BYTES, type MemoryHolder } from '../client-memory.ts';
 import type { ConnectionOwner } from './connection-core.ts';
 import { dispatch, rejectUnresolved, staysPostponed } from './dispatch.ts';
@@ -106,7 +107,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   readonly pipeline: Pipeline = new Pipeline(this);
   readonly identity: Identity;
   readonly flowControl: FlowControl = this;
-  readonly order = null;
   readonly transaction: Transaction;
   readonly writeNumbers: WriteNumbers = new WriteNumbers();
   readonly keyWait: KeyWait = new KeyWait(this);
@@ -181,6 +181,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     return this.pipeline.reply;
   }
 
+  get group(): RequestGroup {
+    return this.pipeline.group;
+  }
+
   get proxy(): boolean {
     return this.port.proxy;
   }
@@ -200,7 +204,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       case 'blocked':
         return this.keyWait.block(outcome);
       case 'notRun':
-        this.pipeline.notRun(request, outcome);
+        this.pipeline.replyIfNotRun(request)(this.reply);
         break;
       case 'unknown':
         if (this.port.settings.unknownOutcome === 'error') this.reply.error(outcomeUnknown());
@@ -218,22 +222,18 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   endPending(): void {
-    this.#hasCompleted = true;
     this.pipeline.countCompleted();
+    this.onOutcome();
+  }
+
+  onOutcome(): void {
+    this.#hasCompleted = true;
     this.#fetched?.endGrant();
     this.port.touch(this);
   }
 
   isCongested(read: Request | null): boolean {
     return read === null ? this.backPressure.congested : this.pipeline.mustDefer(read);
-  }
-
-  defers(read: Request): boolean {
-    return this.pipeline.defers(read);
-  }
-
-  willDefer(): boolean {
-    return this.pipeline.isDeferring;
   }
 
   get replyLimit(): FetchedReplies {
@@ -692,7 +692,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     }
     if (writer.length === 0 || (!all && backPressure.draining)) return;
     // The socket emits `drain` only after a write has exceeded its high-water mark.
-    const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : UNSENT_BYTES_SOFT;
+    const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : CLIENT_REPLY_BYTES;
     const before = writer.length;
     if (writer.short && this.#output.direct) writer.moveTo(this.#output);
     else {

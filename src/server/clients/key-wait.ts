@@ -25,7 +25,7 @@ const DELAYED_MS = 1000;
 export class KeyWait {
   readonly #connection: PipelinedConnection;
   /**
-   * `held`: the command is not submitted yet. `submitted`: the command is submitted, and may be blocked by now.
+   * `held`: the command is not submitted yet. `submitted`: it may be blocked by now.
    */
   #state: 'none' | 'held' | 'submitted' = 'none';
   /** The command in progress, as the client sent it. */

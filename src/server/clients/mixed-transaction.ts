@@ -16,7 +16,7 @@ import { ByteReader } from '../../store/base/bytes.ts';
 import { ReplyEncoder, writeEncodedElement, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { type Outcome, replied } from '../engine/outcome.ts';
-import type { Client, Request } from '../engine/request.ts';
+import type { Client, Request, RequestGroup } from '../engine/request.ts';
 import { replyTooLong } from '../errors.ts';
 import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
 import { ClientWrapper } from '../engine/client-wrapper.ts';
@@ -25,7 +25,6 @@ import type { NodeCall } from './transaction.ts';
 export class MixedTransaction extends ClientWrapper {
   /** The transaction runs alone, so no backpressure applies to it. */
   readonly flowControl = null;
-  readonly order = null;
   readonly reply: ReplyEncoder = new ReplyEncoder(noReply, OUTPUT_BYTES_MAX);
   readonly #calls: readonly NodeCall[];
   readonly #run: (call: NodeCall) => void;
@@ -40,6 +39,10 @@ export class MixedTransaction extends ClientWrapper {
     this.#calls = calls;
     this.#run = run;
     this.#ran = ran;
+  }
+
+  get group(): RequestGroup | null {
+    return this.client.group;
   }
 
   complete(request: Request, outcome: Outcome): void {

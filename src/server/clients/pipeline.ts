@@ -1,39 +1,43 @@
 /**
- * Submits the requests of one connection, and keeps their replies in order. A request is *pending* from its
- * submission until its reply is written.
+ * Owns the order of one connection's requests and replies. A request is *buffered* until it is submitted, and
+ * then *pending* until it is completed or handed back.
  *
- * Three rules keep the order:
- * - A reply that is known immediately passes through the engine if other requests are pending.
- * - A command that acts on this node waits until no request is pending.
- * - All pending requests have the same route (`routing/router.ts`). Reads in a chunk that also has writes go
- *   through the log with them. A chunk with writes waits for earlier chunks of reads.
- *
- * A read is deferred if, when its turn comes, its client has many unsent replies.
+ * - The pending requests are one group (`engine/request-group.ts`), on one route (`routing/router.ts`). Reads
+ *   go through the log with the writes around them. Requests for another route wait until none is pending.
+ * - Requests that the route hands back are retried, redirected, or buffered until the client has read.
+ * - A reply that is known before its turn stays here (`reply-order.ts`).
+ * - A command that acts on this node waits until all earlier requests have their replies.
  */
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { submitNoop } from '../engine/read-round.ts';
 import type { NotRun } from '../engine/outcome.ts';
-import { isWrite, type Request } from '../engine/request.ts';
+import { isWrite, type Request, type RequestGroup } from '../engine/request.ts';
+import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
 import { isRemote, type Route } from '../routing/router.ts';
-import { PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
+import { PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX } from './back-pressure.ts';
 import type { ConnectionCore } from './connection-core.ts';
 import { footprintOf, KeyList } from '../../store/slots/footprint.ts';
+import { type KnownReply, ReplyOrder } from './reply-order.ts';
 
 /**
- * A write after this many consecutive reads is submitted separately, because reads that share a log entry
- * with a later write can't be deferred.
+ * After backpressure, a group has at most this many times the requests that the last one completed, so that a
+ * long pipeline is not submitted again and again.
  */
-const READS_BEFORE_SPLIT = 64;
+const GROUP_GROWTH = 4;
+const GROUP_LENGTH_MIN = 64;
 
 export interface PipelinedConnection extends ConnectionCore {
   readonly pipeline: Pipeline;
   readonly keyWait: { onReplied(): void };
 }
 
-export class Pipeline {
+export class Pipeline implements GroupOwner<Request> {
   readonly #connection: PipelinedConnection;
+  readonly #replies = new ReplyOrder();
+  #group: RequestGroup = new Group<Request>(this);
+  /** Includes a blocked command, and one that this node runs itself, although the group does not. */
   #pending = 0;
   #route: Route = 'read';
   /** Memory of the requests that were parsed since the pipeline was last idle. */
@@ -46,18 +50,7 @@ export class Pipeline {
   /** Requests that are parsed and not yet submitted. */
   #buffered: Request[] = [];
   #hasBufferedWrites = false;
-  /** Requests that the engine returned. Neither these nor later ones ran. They go to the next leader. */
-  #returned: Request[] = [];
-  /** Reads that did not run in their turn. They are submitted again, before the buffered requests. */
-  #deferred: Request[] = [];
-  #lateErrors: ReplyWriter | null = null;
-  /** How many reads are submitted together: fewer after some were deferred. */
-  #readsMax = Infinity;
-  /** The buffer was split, so the rest is submitted only when no request is pending. */
-  #isSplit = false;
-  /** The first request after the last pending write. Reads from there on may be deferred. */
-  #firstAfterWrites: Request | null = null;
-  #isPastWrites = false;
+  #groupLengthMax = Infinity;
   /** Requests that were completed since none was pending. */
   #completed = 0;
   /** The state of a ReadIndex round that began after the connection's last input and its last request. */
@@ -69,7 +62,16 @@ export class Pipeline {
 
   /** Whether no request is pending or buffered, so that a reply written now is in order. */
   get idle(): boolean {
-    return this.#pending === 0 && this.#buffered.length === 0;
+    return this.#replies.length === 0;
+  }
+
+  /** The number of requests without a reply. */
+  get length(): number {
+    return this.#replies.length;
+  }
+
+  get group(): RequestGroup {
+    return this.#group;
   }
 
   get hasPending(): boolean {
@@ -95,8 +97,7 @@ export class Pipeline {
 
   /** The writer for the next reply. */
   get reply(): ReplyWriter {
-    if (this.#returned.length > 0) this.#rejectReturned();
-    if (this.#deferred.length > 0) return this.#writerAfterDeferred;
+    if (this.#group.isCut) this.#group.rejectOvertaken();
     return this.#muted === 'all' || this.#muted === 'this' ? noReply : this.#connection.writer;
   }
 
@@ -139,21 +140,21 @@ export class Pipeline {
   /** Called after the dispatch. Stops parsing if the pipeline is full, or this reply is to be skipped. */
   endRequest(): void {
     this.endMute();
-    const isFull =
-      this.#pending + this.#buffered.length >= PENDING_REQUESTS_MAX || this.#bytes > PIPELINE_BYTES_MAX;
+    const isFull = this.length >= PENDING_REQUESTS_MAX || this.#bytes > PIPELINE_BYTES_MAX;
     if ((isFull || this.#muted === 'this') && !this.idle) this.#connection.backPressure.hold();
   }
 
   /** `write`: whether the request goes through the log. */
   add(request: Request, write: boolean): void {
+    this.#replies.add();
     this.#buffered.push(request);
     if (write) this.#hasBufferedWrites = true;
   }
 
   /** Writes a reply that is already known: immediately, or after the replies to earlier requests. */
-  respond(write: (reply: ReplyWriter) => void): void {
+  respond(write: KnownReply): void {
     if (this.idle) write(this.reply);
-    else this.#buffered.push({ kind: 'text', client: this.#connection, write });
+    else this.#replies.set(this.#replies.add(), write);
   }
 
   respondWithError(text: string): void {
@@ -164,6 +165,7 @@ export class Pipeline {
    * Stops parsing until the caller has written a reply and called `endPending`. The pipeline must be idle.
    */
   expectReply(then?: () => void): void {
+    this.#replies.add();
     this.#pending = 1;
     this.#route = 'read';
     this.#round = 'none';
@@ -219,86 +221,115 @@ export class Pipeline {
    * Submits the buffered requests on one route. They stay buffered if pending requests have another route.
    */
   submit(): void {
-    if (this.#buffered.length === 0 || this.#deferred.length > 0) return;
-    const connection = this.#connection;
-    if (connection.backPressure.congested || (this.#isSplit && this.#pending > 0)) return;
     const { length } = this.#buffered;
-    const end =
-      length <= READS_BEFORE_SPLIT && this.#readsMax === Infinity
-        ? length
-        : splitPoint(this.#buffered, this.#readsMax);
-    const requests = end === length ? this.#buffered : this.#buffered.slice(0, end);
-    const writes = this.#hasBufferedWrites && (end === length || requests.some(isWrite));
+    const connection = this.#connection;
+    if (length === 0 || connection.backPressure.congested) return;
+    if (this.#pending > 0 && (!this.#group.isOpen || this.#groupLengthMax !== Infinity)) return;
+    const isSplit = length > this.#groupLengthMax;
+    if (!isSplit) this.#groupLengthMax = Infinity;
+    const requests = isSplit ? this.#buffered.slice(0, this.#groupLengthMax) : this.#buffered;
+    const writes = this.#hasBufferedWrites && (!isSplit || requests.some(isWrite));
     const route = connection.port.router.route(requests, writes, connection);
     if (this.#pending === 0) this.#route = route;
     else if (route !== this.#route && (route !== 'read' || this.#route !== 'log'))
       return connection.port.engine.expediteRenewals();
-    this.#isSplit = end < length;
-    this.#buffered = this.#isSplit ? this.#buffered.slice(end) : [];
-    this.#hasBufferedWrites &&= this.#isSplit;
+    this.#buffered = isSplit ? this.#buffered.slice(requests.length) : [];
+    this.#hasBufferedWrites &&= isSplit && this.#buffered.some(isWrite);
     this.#send(requests);
   }
 
-  #send(requests: readonly Request[]): void {
+  #send(requests: Request[]): void {
+    const { port, tracker } = this.#connection;
     this.#pending += requests.length;
     this.#round = 'none';
-    const route = this.#route;
-    const { port, tracker } = this.#connection;
-    const remote = isRemote(route);
-    for (const request of requests) {
-      if (remote) tracker?.onForwarded(request);
-      else if (isWrite(request)) {
-        this.#firstAfterWrites = null;
-        this.#isPastWrites = false;
-      } else this.#firstAfterWrites ??= request;
-      port.router.submit(route, request, this.#connection);
-    }
+    if (tracker !== null && isRemote(this.#route))
+      for (const request of requests) tracker.onForwarded(request);
+    port.router.submitGroup(this.#route, this.#group.add(requests), this.#connection);
   }
 
-  // --- Completed, deferred and returned requests -----------------------------------------------------------
+  // --- Completed requests, and those that are handed back --------------------------------------------------
 
+  /** Call when the first pending request has its reply. */
   countCompleted(): void {
+    this.#replies.advance();
     this.#completed++;
-    if (--this.#pending === 0) this.#allCompleted();
+    this.#writeKnownReplies();
+    if (--this.#pending === 0) this.#endGroup();
   }
 
-  #allCompleted(): void {
-    const completed = this.#completed;
-    this.#completed = 0;
+  #writeKnownReplies(): void {
+    for (let write = this.#replies.takeKnown(); write !== undefined; write = this.#replies.takeKnown())
+      write(this.reply);
+  }
+
+  #endGroup(): void {
     const { port, keyWait, tracker, transaction } = this.#connection;
-    this.#isPastWrites = false;
-    if (this.#returned.length > 0) {
-      this.#route = port.router.fallback;
-      return this.#send(this.#returned.splice(0));
-    }
-    this.#firstAfterWrites = null;
-    if (this.#deferred.length > 0) {
-      this.#readsMax = Math.max(1, 2 * (completed - this.#deferred.length));
-      this.#buffered = this.#deferred.splice(0).concat(this.#buffered);
-    } else this.#readsMax = this.#buffered.length === 0 ? Infinity : 2 * this.#readsMax;
     if (this.#buffered.length === 0) transaction.requestedWatchBytes = 0;
+    if (this.#groupLengthMax !== Infinity)
+      this.#groupLengthMax = Math.max(GROUP_LENGTH_MIN, GROUP_GROWTH * this.#completed);
+    this.#completed = 0;
     keyWait.onReplied();
     if (this.#route === 'log') this.#lastWriteIndex = port.engine.lastProposedIndex;
-    else if (isRemote(this.#route)) this.#lastWriteIndex = null;
+    else if (isRemote(this.#route)) {
+      this.#lastWriteIndex = null;
+      // The route may not have seen yet that its group has ended.
+      this.#group = new Group<Request>(this);
+    }
     tracker?.onReplied();
   }
 
-  /** See `FlowControl.defers`. */
-  defers(request: Request): boolean {
-    if (request === this.#firstAfterWrites) this.#isPastWrites = true;
-    // Reads before a write of the same connection cannot wait.
-    return this.#isPastWrites && this.mustDefer(request);
+  handBack(requests: Request[], { reason }: NotRun): void {
+    const { port } = this.#connection;
+    this.#pending -= requests.length;
+    const rest = reason === 'backpressure' ? requests : this.#rejectMisrouted(requests, reason);
+    if (rest.length > 0 && reason !== 'backpressure' && (port.proxy || reason === 'notLeader')) {
+      this.#route = port.router.fallback;
+      this.#group = new Group<Request>(this);
+      this.#send(rest);
+    } else {
+      this.#buffered = rest.concat(this.#buffered);
+      this.#hasBufferedWrites ||= rest.some(isWrite);
+      if (rest.length > 0) this.#groupLengthMax = GROUP_LENGTH_MIN;
+      this.#endGroup();
+    }
+    this.#connection.onOutcome();
   }
 
-  /** Whether all pending requests are going to be deferred. */
-  get isDeferring(): boolean {
-    return this.#isPastWrites && this.#deferred.length > 0;
+  /** Redirects or rejects the requests that this node does not retry, and returns the others. */
+  #rejectMisrouted(requests: Request[], reason: NotRun['reason']): Request[] {
+    const { proxy, router } = this.#connection.port;
+    const isFinal = isRemote(this.#route);
+    if (proxy && !isFinal) return requests;
+    const rest: Request[] = [];
+    this.#replies.unknownPositions(requests.length).forEach((position, at) => {
+      const request = requests[at] as Request;
+      const slot = redirectSlotOf(request);
+      // Without a key there is nothing to redirect by, and later requests follow such a one to the leader.
+      const isRedirected =
+        slot !== undefined &&
+        (reason === 'notLeader' ? rest.length === 0 : at === 0 || router.isForeign(slot, this.#connection));
+      if (isFinal || isRedirected || request.kind === 'text')
+        this.#replies.set(position, this.replyIfNotRun(request));
+      else rest.push(request);
+    });
+    this.#writeKnownReplies();
+    return rest;
+  }
+
+  /** Returns the reply to a pending request that has not run, and that this node does not retry. */
+  replyIfNotRun(request: Request): KnownReply {
+    if (request.kind === 'text') return request.write;
+    const { port } = this.#connection;
+    const slot = redirectSlotOf(request);
+    const isRedirected = slot !== undefined && !port.proxy && !isRemote(this.#route);
+    const error = isRedirected ? port.redirection(slot, this.#connection) : port.clusterDown(slot);
+    return (reply) => reply.error(error);
   }
 
   /** Whether this client or all clients have too many unsent replies. */
   mustDefer(request: Request): boolean {
     const { port, backPressure, writer } = this.#connection;
-    if (this.#deferred.length > 0 || writer.length > UNSENT_BYTES_SOFT) return true;
+    if (writer.length > CLIENT_REPLY_BYTES) return true;
     if (request.kind === 'text' || (request.kind === 'command' && request.command.fast === true))
       return false;
     const hasMemory = port.memory.admits(this.#connection, this.#hasWaited);
@@ -312,57 +343,9 @@ export class Pipeline {
     this.#connection.backPressure.awaitMemory(false);
     this.#hasWaited ||= waited;
   }
-
-  /**
-   * The writer for replies that follow deferred reads. It queues an error after those reads, to keep the
-   * replies in order. The engine writes nothing but errors at that point.
-   */
-  get #writerAfterDeferred(): ReplyWriter {
-    const client = this.#connection;
-    return (this.#lateErrors ??= {
-      ...noReply,
-      error: (text) =>
-        void this.#deferred.push({ kind: 'text', client, write: (reply) => reply.error(text) }),
-    });
-  }
-
-  /** Keeps a request that was not run for a retry, or tells the client where to send it. */
-  notRun(request: Request, { reason }: NotRun): void {
-    if (reason === 'backpressure' || this.#deferred.length > 0) {
-      this.#deferred.push(request);
-      this.#hasBufferedWrites ||= isWrite(request);
-      return;
-    }
-    const { port } = this.#connection;
-    const forwarded = isRemote(this.#route);
-    const key = footprintOf(request, new KeyList()).redirectKey;
-    // Retry instead of redirecting if this node is a proxy, if earlier requests await a retry, or if there is
-    // no key to redirect by.
-    const retries = port.proxy || this.#returned.length > 0 || (key === undefined && request.kind !== 'text');
-    if (retries && !forwarded) this.#returned.push(request);
-    else if (request.kind === 'text') request.write(this.reply);
-    else if (key === undefined) this.reply.error(port.clusterDown());
-    else if (forwarded) this.reply.error(port.clusterDown(keySlot(key)));
-    else this.reply.error(port.redirection(keySlot(key), this.#connection));
-  }
-
-  /** A later request is getting its reply, so the returned requests can no longer run in order. */
-  #rejectReturned(): void {
-    for (const request of this.#returned.splice(0)) {
-      if (request.kind === 'text') request.write(this.reply);
-      else this.reply.error(this.#connection.port.clusterDown());
-    }
-  }
 }
 
-/** Returns how many requests are submitted together: up to a write after many reads, or `readsMax` reads. */
-function splitPoint(requests: readonly Request[], readsMax: number): number {
-  let reads = 0;
-  for (let at = 0; at < requests.length; at++) {
-    if (!isWrite(requests[at] as Request)) reads += 1;
-    else if (reads >= READS_BEFORE_SPLIT) return at;
-    else reads = 0;
-    if (reads === at + 1 && reads >= readsMax) return reads;
-  }
-  return requests.length;
+function redirectSlotOf(request: Request): number | undefined {
+  const key = footprintOf(request, new KeyList()).redirectKey;
+  return key === undefined ? undefined : keySlot(key);
 }

@@ -17,8 +17,9 @@ import { busy, diskFull, versionError } from '../errors.ts';
 import { type Batch, BATCH_BYTES_MAX, isBarrier, type WriteBatch } from './batching/batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
 import { checkOwnership, isMessage, isPrepare, mayBeStale } from './gate.ts';
-import { BACKPRESSURE, NOT_LEADER, type NotRun, WRONG_SHARD } from './outcome.ts';
+import { BACKPRESSURE, CANCELLED, NOT_LEADER, type NotRun, WRONG_SHARD } from './outcome.ts';
 import {
+  isCancelled,
   isRetry,
   isWrite,
   type Lane,
@@ -207,7 +208,7 @@ export class Admission {
     const at = batch.requests.length;
     batch.add(request);
     if (verdict === null) this.#checkOwnership(batch, at, this.#checksOwnership);
-    else if (verdict.kind === 'notRun' || request.client.order?.isCut === true)
+    else if (verdict.kind === 'notRun' || request.client.group?.isCut === true)
       markNotRun(batch, request, WRONG_SHARD);
     else this.#replace(batch, at, verdict);
     return at;
@@ -223,15 +224,17 @@ export class Admission {
     const request = batch.requests[at] as Request;
     const verdict = isStrict ? checkOwnership(this.#store, this.#clusterId, request) : null;
     if (verdict === WRONG_SHARD) markNotRun(batch, request, WRONG_SHARD);
-    else if (request.client.order?.isCut === true) markNotRun(batch, request, NOT_LEADER);
+    else if (request.client.group?.isCut === true) markNotRun(batch, request, NOT_LEADER);
     else if (typeof verdict === 'string') this.#replace(batch, at, rejectedWith(verdict, request));
   }
 
   #checkPermissions(batch: Batch, at: number): void {
     const request = batch.requests[at] as Request;
     if (!isWrite(request) || batch.skips(request)) return;
-    if (request.client.flowControl?.willDefer(request) === true)
+    const { group } = request.client;
+    if (group !== null && (group.isCut || group.owner.isWithdrawn?.() === true))
       return markNotRun(batch, request, BACKPRESSURE);
+    if (group !== null && !isRetry(request) && isCancelled(request)) return batch.skip(request, CANCELLED);
     const allowed = permitted(unlessAbandoned(request, 'propose'));
     if (allowed !== request) this.#replace(batch, at, allowed);
   }
@@ -279,9 +282,8 @@ export class Admission {
   }
 }
 
-/** See {@link Batch.notRun}. */
 function markNotRun(batch: Batch, request: Request, outcome: NotRun): void {
-  (batch.notRun ??= new Map()).set(request, outcome);
-  const { order } = request.client;
-  if (order !== null) order.isCut = true;
+  batch.skip(request, outcome);
+  const { group } = request.client;
+  if (group !== null) group.isCut = true;
 }

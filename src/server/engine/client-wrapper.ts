@@ -1,13 +1,13 @@
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { Outcome } from './outcome.ts';
-import type { Client, ClientIdentity, FlowControl, Request, RequestOrder } from './request.ts';
+import type { Client, ClientIdentity, FlowControl, Request, RequestGroup } from './request.ts';
 
 /** Makes requests on behalf of a client, with that client's identity and permissions. */
 export abstract class ClientWrapper implements Client {
   readonly identity: ClientIdentity;
   abstract readonly reply: ReplyWriter;
   abstract readonly flowControl: FlowControl | null;
-  abstract readonly order: RequestOrder | null;
+  abstract readonly group: RequestGroup | null;
   protected readonly client: Client;
 
   constructor(client: Client) {

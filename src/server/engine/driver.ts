@@ -55,7 +55,7 @@ import { compactLog, type LogRead, LogWriter, readLog } from './log-io.ts';
 import { commitUpgrade, PendingChanges, STOPPED } from './pending-changes.ts';
 import { ReplicaCheck } from './replica-check.ts';
 import { submitNoop } from './read-round.ts';
-import type { Lane, Request } from './request.ts';
+import type { Lane, Request, RequestGroup } from './request.ts';
 import { Requests } from './requests.ts';
 import { Snapshotter } from './snapshotter.ts';
 import { StatusView, type ShardSources } from './status-view.ts';
@@ -547,6 +547,10 @@ export class Driver implements Engine {
   submit(lane: Lane, request: Request): void {
     this.#log.countRequest();
     this.#requests.submit(lane, request);
+  }
+
+  handBackHeld(group: RequestGroup): void {
+    this.#requests.handBackHeld(group);
   }
 
   awaitUnlocked(slot: number | null, ms?: number): Promise<string | null> {

@@ -9,7 +9,7 @@ import type { Activity } from '../activity/activity.ts';
 import type { NodeAddress, NodeStatus, Replication, SnapshotStatus } from '../status.ts';
 import type { Freshness } from './apply-lag.ts';
 import type { BlockedClients } from './blocking/blocked-clients.ts';
-import type { Lane, Request } from './request.ts';
+import type { Lane, Request, RequestGroup } from './request.ts';
 import type { StoreEvents } from './store-events.ts';
 
 /** How long a request waits for a leader before its client gets an error: about two elections. */
@@ -56,6 +56,8 @@ export interface Engine {
    * a limit gets an error reply.
    */
   submit(lane: Lane, request: Request): void;
+  /** Hands back the requests that wait for a slice. The whole group must have been submitted in one turn. */
+  handBackHeld(group: RequestGroup): void;
   /** Calls back when this node has applied everything acknowledged until now; never without a leader. */
   whenFresh(run: () => void): void;
   /**

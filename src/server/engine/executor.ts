@@ -13,8 +13,16 @@ import { AuditedChanges, callerOf } from './audited-changes.ts';
 import type { Batch, Slice, WriteBatch } from './batching/batch.ts';
 import { runOrWait } from './blocking/blocked-clients.ts';
 import type { EntryWaits } from './blocking/entry-waits.ts';
-import { BACKPRESSURE, NOT_LEADER, type Outcome, REPLIED, replied, UNKNOWN } from './outcome.ts';
-import { type Client, isRetry, isWrite, permitted, type Request, slowCallsOf } from './request.ts';
+import { BACKPRESSURE, NOT_LEADER, type NotRun, type Outcome, REPLIED, replied, UNKNOWN } from './outcome.ts';
+import {
+  type Client,
+  isRetry,
+  isWrite,
+  permitted,
+  reportOutcome,
+  type Request,
+  slowCallsOf,
+} from './request.ts';
 import { recordRun } from './slices/write-costs.ts';
 
 /** Handles the request at a position of its batch. Returns null if `EntryWaits` completes it later. */
@@ -77,8 +85,13 @@ export class Executor {
   reject(batch: Batch, reason: Rejection): void {
     const isRedirected = reason === 'notLeader' || reason === 'transferring';
     this.#complete(batch, (request) => {
-      if (request.kind === 'text' || isRedirected || isRetry(request)) return NOT_LEADER;
-      request.client.reply.error(reason === 'busy' ? busy(this.#admission.pendingBytes) : diskFull());
+      if (isRedirected || isRetry(request)) return NOT_LEADER;
+      if (request.client.group?.why) return request.client.group.why;
+      if (request.kind !== 'text')
+        request.client.reply.error(reason === 'busy' ? busy(this.#admission.pendingBytes) : diskFull());
+      // Without a group, the request stands for the entry or the round itself: see `read-round.ts`.
+      else if (request.client.group === null) return NOT_LEADER;
+      else request.write(request.client.reply);
       return REPLIED;
     });
   }
@@ -93,10 +106,11 @@ export class Executor {
   }
 
   #read(submitted: Request, now: number): Outcome {
-    if (submitted.client.flowControl?.defers(submitted) === true) {
+    const why = whyDeferred(submitted);
+    if (why !== null) {
       this.#skipped = submitted;
       this.#activity.passedOn();
-      return BACKPRESSURE;
+      return why;
     }
     const store = this.#store;
     const request = permitted(submitted);
@@ -145,13 +159,13 @@ export class Executor {
   ): void {
     const store = this.#store;
     const activity = this.#activity;
-    const { requests, notRun } = batch;
+    const { requests } = batch;
     store.readBytes = this.#admission.eviction.readBytes;
     activity.begin();
     const runOne: RunAt = (request, at) => {
       if (at % PREFETCHED_MAX === 0)
         prefetch(store.databases.at(request.database ?? 0), requests, at, likelyKey);
-      const skipped = notRun?.get(request);
+      const skipped = batch.skipped?.get(request);
       if (skipped !== undefined) return skipped;
       if (request.kind === 'transaction') {
         activity.transactionStarts();
@@ -193,10 +207,17 @@ export class Executor {
       let outcome = run(request, at);
       if (meter.largeBytes > 0 && outcome?.kind === 'replied')
         outcome = replied(outcome.repeated, meter.largeBytes);
-      if (outcome !== null) request.client.complete(request, outcome);
+      if (outcome !== null) reportOutcome(request, outcome);
       if (servesBlocked) this.#store.serveWaiting();
     }
   }
+}
+
+/** Call just before a read runs. Returns why it is handed back instead, or null. */
+function whyDeferred(read: Request): NotRun | null {
+  const { group, flowControl } = read.client;
+  if (group === null) return null;
+  return group.why ?? (group.isPastWrites && flowControl?.isCongested(read) === true ? BACKPRESSURE : null);
 }
 
 function readFormsOf(calls: readonly Call[]): readonly Call[] {

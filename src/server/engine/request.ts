@@ -15,6 +15,7 @@ import type { ReplyLimit } from '../reply-limit.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 import { CANCELLED, type Outcome } from './outcome.ts';
+import { Group, type GroupOwner } from './request-group.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
@@ -28,9 +29,11 @@ export interface Client {
   readonly reply: ReplyWriter;
   /** Null if the client takes every reply at once. Its requests are never returned for backpressure. */
   readonly flowControl: FlowControl | null;
-  readonly order: RequestOrder | null;
+  /** The group of the client's pending requests. Null if the client submits single requests. */
+  readonly group: RequestGroup | null;
   /**
-   * Called exactly once for each submitted request, in order, and possibly while an entry is being applied.
+   * Called once for each request that is not handed back, in order, and possibly while an entry is being
+   * applied.
    * `request` may be a replacement, such as one that only replies with an error. Switch over the outcome, and
    * end with `outcome satisfies never`, so that a missing case does not compile.
    */
@@ -67,19 +70,10 @@ export interface FlowControl {
    * on this node, which may also have to wait for memory.
    */
   isCongested(read: Request | null): boolean;
-  /** Called once, just before a read runs on this node. If true, it is returned for backpressure instead. */
-  defers(read: Request): boolean;
-  /** Whether the request is already certain not to run in its turn. */
-  willDefer(request: Request): boolean;
 }
 
-/** Shared by requests that must stay in order, although they may have different clients. */
-export interface RequestOrder {
-  /** Whether they share an RPC of another node, and so must not wait long for a locked slot. */
-  readonly isForwarded: boolean;
-  /** Set once one of them was not run in its turn. No later one runs then. */
-  isCut: boolean;
-}
+/** See `request-group.ts`. */
+export type RequestGroup = Group<Request>;
 
 /** The client of this node's own requests. It has all permissions, and ignores replies and outcomes. */
 export const NODE_CLIENT: Client = {
@@ -93,7 +87,7 @@ export const NODE_CLIENT: Client = {
   },
   reply: noReply,
   flowControl: null,
-  order: null,
+  group: null,
   complete() {},
 };
 
@@ -124,7 +118,7 @@ export type Request = {
       readonly once: Once | null;
     }
   | { readonly kind: 'watch'; readonly client: Client; readonly keys: readonly string[] }
-  /** A reply already known (`+QUEUED`, an arity error) that has to wait for the ones before it. */
+  /** The reply to a rejected request, which has to wait for the ones before it. */
   | { readonly kind: 'text'; readonly client: Client; readonly write: (reply: ReplyWriter) => void }
 );
 
@@ -169,20 +163,44 @@ export function isRetry(request: Request): request is CommandRequest {
 /** Requests with the same result must stay in order. */
 export function senderOf(request: Request): object {
   const { client } = request;
-  return client === NODE_CLIENT ? request : (client.order ?? client);
+  return client === NODE_CLIENT ? request : (client.group ?? client);
 }
 
 export function isBlocking(request: Request): boolean {
   return request.kind === 'command' && request.waits !== undefined;
 }
 
+/** Passes on the outcome of a request that the engine has run or given up. */
+export function reportOutcome(request: Request, outcome: Outcome): void {
+  const { client } = request;
+  if (client.group === null) client.complete(request, outcome);
+  else client.group.report(request, outcome);
+}
+
+/** The owner of a group whose clients handle the outcome `notRun` themselves. */
+export const NO_RETRIES: GroupOwner<Request> = {
+  handBack(requests, why) {
+    for (const request of requests) request.client.complete(request, why);
+  },
+};
+
+/** Returns a group for a client that submits single requests. */
+export function groupOfOne(request: Request): RequestGroup {
+  return new Group(NO_RETRIES).add([request]);
+}
+
+/** Whether the request is a blocking command whose client has left, and so must not pop an element. */
+export function isCancelled(request: Request): boolean {
+  return request.kind === 'command' && request.waits?.starts() === false;
+}
+
 /**
- * Call when a request has been delayed. Completes it and returns true if it is a blocking command whose
- * client has left meanwhile, and so must not pop an element.
+ * Call when a request has been delayed. Completes it and returns true if it {@link isCancelled}. One that
+ * shares its group has to keep its turn, and is checked just before it is proposed.
  */
 export function dropIfCancelled(request: Request): boolean {
-  if (request.kind !== 'command' || request.waits?.starts() !== false) return false;
-  request.client.complete(request, CANCELLED);
+  if ((request.client.group?.length ?? 1) > 1 || !isCancelled(request)) return false;
+  reportOutcome(request, CANCELLED);
   return true;
 }
 

@@ -15,7 +15,7 @@ import type { Client, CommandRequest, Request } from './request.ts';
 import { Requests } from './requests.ts';
 import { StoreEvents } from './store-events.ts';
 import { ManualClock } from '../testing/clock.ts';
-import { applyEntry, RecordingClient, requestOf } from '../testing/requests.ts';
+import { applyEntry, newGroup, RecordingClient, requestOf, started } from '../testing/requests.ts';
 
 let store: StateMachine;
 let wall: number;
@@ -332,10 +332,10 @@ describe('requests that go through the log', () => {
     let lease: string;
     let shortLease: string;
     let port = 0;
-    const renew = (id = lease, order: Client['order'] = null, remoteAddress = `host:${port++}`): void => {
-      const sender = Object.assign(new RecordingClient(), { order });
+    const renew = (id = lease, group: Client['group'] = null, remoteAddress = `host:${port++}`): void => {
+      const sender = Object.assign(new RecordingClient(), { group });
       Object.assign(sender.identity, { remoteAddress });
-      requests.submit('log', command(`KVORUM.LEASE RENEW ${id}`, sender));
+      requests.submit('log', started(command(`KVORUM.LEASE RENEW ${id}`, sender)));
       requests.flush();
     };
 
@@ -414,7 +414,7 @@ describe('requests that go through the log', () => {
     });
 
     test('do not wait if they were forwarded', () => {
-      renew(lease, { isForwarded: true, isCut: false });
+      renew(lease, newGroup(true));
       expect(proposals).toHaveLength(1);
     });
   });

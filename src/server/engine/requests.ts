@@ -26,7 +26,7 @@ import { needsSlice } from './slices/backlog.ts';
 import { Executor } from './executor.ts';
 import type { QueueContext, QueueOptions } from './batching/queue-context.ts';
 import { ReadQueue } from './batching/read-queue.ts';
-import { isRetry, type Lane, rejectedWith, type Request, sizeOf } from './request.ts';
+import { isRetry, type Lane, rejectedWith, type Request, type RequestGroup, sizeOf } from './request.ts';
 import type { SlotWaits } from './slot-waits.ts';
 import { SLICE_MS, TimeBudget } from './slices/time-budget.ts';
 import { WriteBatcher } from './batching/write-batcher.ts';
@@ -114,13 +114,26 @@ export class Requests {
     else {
       const error = this.#admission.onSubmit(lane, request, bytes, this.#overtakes);
       const accepted = error === null ? request : rejectedWith(error, request);
-      if (error !== null) bytes = sizeOf(accepted);
+      if (error !== null) {
+        bytes = sizeOf(accepted);
+        request.client.group?.replaceLast(accepted);
+      }
       if (lane === 'log') this.#writes.add(accepted, bytes);
       else this.#reads.add(accepted, bytes);
     }
     this.#admission.reserve(bytes);
     if (lane === 'read') this.#scheduleFlush();
     else this.#writes.scheduleFlushFor(request);
+  }
+
+  /** See `Engine.handBackHeld`. */
+  handBackHeld(group: RequestGroup): void {
+    if (this.heldRequests === 0 || group.length === 0) return;
+    const ofGroup = [group.at(0)];
+    const held = [...this.#writes.backlog.take(ofGroup), ...this.#reads.backlog.take(ofGroup)];
+    for (const request of held) this.#admission.release(sizeOf(request));
+    group.putBack(held.length);
+    group.close();
   }
 
   /** See `Engine.expediteRenewals`. */

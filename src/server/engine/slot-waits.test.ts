@@ -10,7 +10,7 @@ import { ATTEMPT, MOVE } from '../../store/testing/moving.ts';
 import { callOfMessage, callOfPrepare } from '../../store/commands/two-phase-commit.ts';
 import type { Message, Prepare } from '../../store/transactions/messages.ts';
 import { EngineNode } from '../testing/engine-node.ts';
-import { RecordingClient, requestOf } from '../testing/requests.ts';
+import { newGroup, RecordingClient, requestOf, started } from '../testing/requests.ts';
 import { PENDING_BYTES_MAX } from './admission.ts';
 import { BATCH_BYTES_MAX } from './batching/batch.ts';
 import { viewOfLock } from './lock-view.ts';
@@ -21,9 +21,9 @@ import { RETRY_RESERVATION_MS, RETURN_MS, STALLED_MS, TIMEOUT_MS } from './slot-
 import { SLICE_MS, SLICE_STEPS } from './slices/time-budget.ts';
 
 class ForwardedClient extends RecordingClient {
-  constructor(order = { isForwarded: true, isCut: false }) {
+  constructor(group = newGroup(true)) {
     super();
-    this.order = order;
+    this.group = group;
   }
 }
 
@@ -51,7 +51,7 @@ function submit(request: Call, client = new RecordingClient()): RecordingClient 
 }
 
 function through(lane: Lane, client: RecordingClient, ...lines: string[]): RecordingClient {
-  for (const line of lines) node.requests.submit(lane, requestOf(line, client));
+  for (const line of lines) node.requests.submit(lane, started(requestOf(line, client)));
   return client;
 }
 
@@ -393,14 +393,14 @@ describe('a lock that stays', () => {
     expect(node.requests.slotWaits.timedOut).toBe(3);
   });
 
-  test('returns a forwarded request with the rest of its RPC, and keeps the slot for its retry', () => {
+  test('returns a forwarded request with the rest of its group, and keeps the slot for its retry', () => {
     lock('1', 'a');
-    const order = { isForwarded: true, isCut: false };
+    const group = newGroup(true);
     const clients = ['SET b 1', 'SET a 1', 'SET c 1', 'GET a'].map((line) =>
-      through('log', new ForwardedClient(order), line),
+      through('log', new ForwardedClient(group), line),
     );
     node.run(RETURN_MS + 30);
-    expect(clients.flatMap(({ replies }) => replies)).toEqual(['OK', 'returned', 'refused', 'returned']);
+    expect(clients.flatMap(({ replies }) => replies)).toEqual(['OK', 'returned', 'returned', 'returned']);
     commit('1');
     prepare('2', ['a']);
     node.run();

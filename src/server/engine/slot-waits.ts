@@ -22,8 +22,9 @@ import type { Prepare, Vote } from '../../store/transactions/messages.ts';
 import { type Clock, coalesced } from '../clock.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { LEADER_WAIT_MS } from './engine.ts';
+import { type HeldGroup, HeldRequests } from './held-requests.ts';
 import { type NotRun, WRONG_SHARD } from './outcome.ts';
-import { dropIfCancelled, isRetry, type Lane, rejectedWith, type Request, senderOf } from './request.ts';
+import { dropIfCancelled, isRetry, type Lane, rejectedWith, type Request } from './request.ts';
 import { onlySlotOf, overlap, prepareIn, type SlotLock, SlotLocks } from './slot-locks.ts';
 import { isRelease, slotsUsedBy, type UsedSlots } from './used-slots.ts';
 
@@ -88,19 +89,17 @@ interface Wait extends UsedSlots, Reservation {
   lockedSince: number;
 }
 
-/** The requests of one client. `wait` is that of the first; null if it has not been checked yet. */
-interface ClientQueue {
-  readonly requests: Request[];
-  wait: Wait | null;
-}
-
 export class SlotWaits {
   /** See `Engine.slotWaits`. */
   waiting = 0;
   total = 0;
   timedOut = 0;
   readonly #options: SlotWaitsOptions;
-  readonly #queues: Record<Lane, Map<object, ClientQueue>> = { log: new Map(), read: new Map() };
+  /** The reason is null while a group's first request has not been checked. */
+  readonly #queues: Record<Lane, HeldRequests<Wait | null>> = {
+    log: new HeldRequests(),
+    read: new HeldRequests(),
+  };
   /** The callers of {@link awaitUnlocked}. */
   readonly #directReads = new Map<Wait, { ms: number; end: (error: string | null) => void }>();
   /** The reservations of returned requests, by their slots as text. */
@@ -130,35 +129,26 @@ export class SlotWaits {
   admit(arrived: readonly Request[], intake: Intake): boolean {
     const queues = this.#queues[intake.lane];
     for (const request of arrived) {
-      const sender = senderOf(request);
-      const queue = queues.get(sender);
-      if (queue !== undefined) queue.requests.push(request);
-      else {
+      if (!queues.append(request)) {
         const wait = this.#offer(request, null, intake);
         if (wait === null) continue;
-        queues.set(sender, { requests: [request], wait });
+        queues.hold(request, wait);
       }
       this.#countWaiter();
     }
     let isComplete = true;
     for (const isPrepare of [false, true])
       for (const [sender, queue] of queues) {
-        if (((queue.wait?.prepare ?? null) !== null) !== isPrepare) continue;
+        if (((queue.reason?.prepare ?? null) !== null) !== isPrepare) continue;
         if (!this.#drain(queue, intake)) isComplete = false;
-        if (queue.requests.length === 0) queues.delete(sender);
+        if (queue.length === 0) queues.delete(sender);
       }
     return isComplete;
   }
 
   /** Removes the waiting requests of a lane: all, or those that precede one of `rejected`. */
   take(lane: Lane, rejected?: readonly Request[]): Request[] {
-    const queues = this.#queues[lane];
-    if (queues.size === 0) return [];
-    const taken = (rejected?.map(senderOf) ?? [...queues.keys()]).flatMap((sender) => {
-      const requests = queues.get(sender)?.requests ?? [];
-      queues.delete(sender);
-      return requests;
-    });
+    const taken = this.#queues[lane].take(rejected);
     this.waiting -= taken.length;
     return taken;
   }
@@ -202,17 +192,16 @@ export class SlotWaits {
   }
 
   /** Returns false if a request did not fit. */
-  #drain(queue: ClientQueue, intake: Intake): boolean {
-    let [count, fits] = [0, true];
-    for (const request of queue.requests) {
-      if (!(fits = intake.fits(request)) || intake.limit?.hasRoom(request) === false) break;
-      if ((queue.wait = this.#offer(request, queue.wait, intake)) !== null) break;
+  #drain(queue: HeldGroup<Wait | null>, intake: Intake): boolean {
+    for (let request = queue.first; request !== undefined; request = queue.first) {
+      if (!intake.fits(request)) return false;
+      if (intake.limit?.hasRoom(request) === false) break;
+      if ((queue.reason = this.#offer(request, queue.reason, intake)) !== null) break;
       intake.limit?.added(request);
-      count++;
+      queue.shift();
+      this.waiting--;
     }
-    queue.requests.splice(0, count);
-    this.waiting -= count;
-    return fits;
+    return true;
   }
 
   /** Passes the request to `intake`, or returns its wait. `earlier`: the wait that it has so far. */
@@ -298,7 +287,7 @@ export class SlotWaits {
     for (const returned of this.#returned.values()) if (overlap(returned.slots, slots)) return returned;
     const now = this.#options.clock.monotonic();
     for (const queues of [this.#queues.log, this.#queues.read])
-      for (const { wait } of queues.values()) {
+      for (const { reason: wait } of queues.values()) {
         if (wait === null || wait.access !== 'exclusive' || wait.arrival >= arrival) continue;
         if (!isStalled(wait, now) && overlap(wait.slots, slots)) return wait;
       }
@@ -316,8 +305,8 @@ export class SlotWaits {
     const error = isRetry(request) ? null : this.#errorOf(wait, ms);
     if (error !== null) return rejectedWith(error, request);
     if (prepare !== null) return prepare.waits && !isStalled(wait, now) ? null : conflictOf(request);
-    if (client.order?.isCut !== true) {
-      if (client.order?.isForwarded !== true && !isRetry(request)) return null;
+    if (client.group?.isCut !== true) {
+      if (client.group?.isForwarded !== true && !isRetry(request)) return null;
       // The retry of a scan would have to wait for other transactions again.
       if (waitedMs(wait, now) < (access === 'scan' ? STALLED_MS : RETURN_MS)) return null;
     }

@@ -14,7 +14,7 @@ import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
 import { until } from '../testing/until.ts';
-import { requestOf } from '../testing/requests.ts';
+import { requestOf, routeOf } from '../testing/requests.ts';
 
 let engine: FakeEngine;
 let forwarded: Request[];
@@ -41,7 +41,10 @@ beforeEach(() => {
   forwarded = [];
   target = {
     engine,
-    router: new Router(engine, { submit: (request) => forwarded.push(request) }),
+    router: new Router(
+      engine,
+      routeOf((request) => forwarded.push(request)),
+    ),
     memory: new ClientMemory(),
   };
   start();

@@ -147,7 +147,7 @@ const never = (): boolean => false;
 class Submission implements Client, ClientIdentity, Requester {
   readonly identity: ClientIdentity = this;
   readonly flowControl: FlowControl;
-  readonly order = null;
+  readonly group = null;
   readonly name = '';
   readonly mayNeedPassword = false;
   readonly wait: ClientWait | null;
@@ -177,7 +177,7 @@ class Submission implements Client, ClientIdentity, Requester {
     this.#request = { ...requestOf(this), database: caller.database };
     this.replyLimit = isRepeatable(this.#request) ? new RepeatableReply(caller.memory) : null;
     // A response has one reply, so only its size can cause backpressure.
-    this.flowControl = { replyLimit: this.replyLimit, isCongested: never, defers: never, willDefer: never };
+    this.flowControl = { replyLimit: this.replyLimit, isCongested: never };
   }
 
   get userName(): string {

@@ -54,7 +54,7 @@ function writeNumberOf(version: number): number {
 
 export class LockWaiter extends ClientWrapper implements Waits {
   readonly flowControl = null;
-  readonly order = null;
+  readonly group = null;
   /** Its writes are admitted even if memory is full. */
   readonly again = true;
   readonly call: CommandRequest;

@@ -8,7 +8,7 @@ import type { Request } from '../engine/request.ts';
 import { ManualClock } from '../testing/clock.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
-import { RecordingClient, requestOf } from '../testing/requests.ts';
+import { RecordingClient, requestOf, routeOf } from '../testing/requests.ts';
 import type { RawClient } from '../testing/socket.ts';
 import { until } from '../testing/until.ts';
 import { LockWaiter } from './lock-waiter.ts';
@@ -39,7 +39,7 @@ beforeEach(async () => {
   clock = new ManualClock();
   clock.every = (...args: unknown[]) => ((checkLeader = args[1] as () => void), () => {});
   engine = new FakeEngine();
-  const router = new Router(engine, { submit: forward });
+  const router = new Router(engine, routeOf(forward));
   waits = new LockWaits({ engine, router, clock, announceCommit });
   port = await openPort(engine, { router, lockWaits: waits });
   [a, b, c] = [0, 1, 2].map(() => run('KVORUM.LEASE GRANT 10000')) as [string, string, string];

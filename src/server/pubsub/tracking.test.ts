@@ -5,7 +5,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import type { ClientPort } from '../clients/client-port.ts';
 import { REPLIED } from '../engine/outcome.ts';
-import type { Request } from '../engine/request.ts';
+import { reportOutcome, type Request } from '../engine/request.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import type { RawClient } from '../testing/socket.ts';
@@ -198,7 +198,7 @@ test('a follower sends invalidations for the writes it applies to the clients th
 function reply(value: string): void {
   const request = forwarded.shift()!;
   request.client.reply.bulk(value);
-  request.client.complete(request, REPLIED);
+  reportOutcome(request, REPLIED);
 }
 
 async function passedOn(): Promise<void> {

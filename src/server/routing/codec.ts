@@ -128,7 +128,7 @@ export type ForwardedOutcome =
   | { readonly kind: 'reply'; readonly reply: Uint8Array; readonly repeated: boolean }
   /** Run, but the reply is too long to be forwarded. */
   | { readonly kind: 'tooLong'; readonly bytes?: number }
-  /** `withheldBytes`: set if a client's limit has postponed the read; the size of its reply, or 0. */
+  /** `withheldBytes`: set if the request is postponed; the size of its withheld reply, or 0. */
   | (NotRun & { readonly withheldBytes?: number })
   | Extract<Outcome, { kind: 'unknown' | 'watched' | 'blocked' }>;
 
@@ -140,17 +140,21 @@ export function leaderChecksPermissions(format: number): boolean {
   return format >= FORMAT_OF.sessionUsers;
 }
 
-/** `format`: see {@link leaderChecksPermissions}. `appliedIndex`: see {@link Sender}. */
+/**
+ * `format`: see {@link leaderChecksPermissions}. `appliedIndex`: see {@link Sender}. `memoryShare`: see
+ * {@link LimitWriter}.
+ */
 export function encodeRequests(
   requests: readonly ForwardableRequest[],
   format: number,
   appliedIndex: number,
+  memoryShare: number = 1,
 ): Uint8Array {
   const writer = new ByteWriter(BUFFER_BYTES);
   const owned = leaderChecksPermissions(format);
   writer.byte(FORMAT_VERSION + ENTRY_FORMATS.findLastIndex((each) => each <= format));
   writer.varint(requests.length);
-  const limits = format >= FORMAT_OF.replyLimits ? new LimitWriter() : null;
+  const limits = format >= FORMAT_OF.replyLimits ? new LimitWriter(memoryShare) : null;
   const writeSender = (request: ForwardableRequest): void => {
     const { client, database = 0 } = request;
     if (!owned) return;

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { FormatError } from '../../store/base/bytes.ts';
 import { noReply } from '../../store/reply.ts';
 import { dataCommands } from '../../store/table.ts';
@@ -19,13 +19,15 @@ import {
   type ForwardedOutcome,
 } from './codec.ts';
 import { runForwarded } from './leader.ts';
-import { Forwarder, type ForwarderOptions } from './follower.ts';
-import { OVERDUE_MS, RPC_CALLS, SLOW_RPCS_MAX } from './slow-requests.ts';
+import { Forwarder, OVERDUE_MS, RPCS_MAX } from './follower.ts';
+import { OLD_LEADER_MAX } from './queued-group.ts';
+import { ownShard } from './target.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { catalogue } from '../commands/table.ts';
 import { FakeEngine, OTHER, SELF } from '../testing/engine.ts';
 import { Users } from '../access/users.ts';
-import { RecordingClient, requestOf } from '../testing/requests.ts';
+import { newGroup, RecordingClient, requestOf } from '../testing/requests.ts';
 
 /** An RPC in flight, which the test responds to. */
 interface Rpc {
@@ -46,7 +48,7 @@ let successor: NodeId | null;
 let own: Request[];
 let rpcs: Rpc[];
 let remote: FakeEngine;
-let local: ForwarderOptions['engine'];
+let local: Parameters<typeof ownShard>[1];
 let forwarder: Forwarder;
 let client: RecordingClient;
 
@@ -61,21 +63,23 @@ beforeEach(() => {
   remote = new FakeEngine();
   client = new RecordingClient();
   forwarder = new Forwarder({
-    self: SELF.id,
-    engine: (local = {
-      get leading() {
-        return leading;
-      },
-      get successor() {
-        return successor;
-      },
-      leaderAddress: () => known,
-      store: { format: FORMAT_MAX, appliedIndex: 7 },
-      submit: (lane, request) => {
-        expect(lane).toBe('log');
-        own.push(request);
-      },
-    }),
+    target: ownShard(
+      SELF.id,
+      (local = {
+        get leading() {
+          return leading;
+        },
+        get successor() {
+          return successor;
+        },
+        leaderAddress: () => known,
+        store: { format: FORMAT_MAX, appliedIndex: 7, databases: remote.store.databases } as StateMachine,
+        submit: (lane, request) => {
+          expect(lane).toBe('log');
+          own.push(request);
+        },
+      }),
+    ),
     clock: {
       monotonic: () => now,
       waited: () => now,
@@ -120,7 +124,8 @@ async function run(): Promise<void> {
 }
 
 async function submit(...requests: readonly Request[]): Promise<void> {
-  for (const request of requests) forwarder.submit(request);
+  for (const request of requests)
+    forwarder.submit(((request.client as RecordingClient).group ??= newGroup()).add([request]));
   await turn();
 }
 
@@ -170,47 +175,57 @@ describe('requests that may be slow', () => {
     expect(client.replies).toEqual([':1', ':1']);
   });
 
-  test('are sent in growing RPCs while they are fast, also on a slow network', async () => {
-    await roundTrip(300);
-    await submit(...pipeline(100));
-    expect(await runAll(() => 301)).toEqual([1, 4, 16, 64, 15]);
+  /** Responds like a leader that has time for only the first request. */
+  async function runFirst(rpc = rpcs.shift()!): Promise<void> {
+    const first = encodeRequests([command(SLOW) as never], FORMAT_MAX, 0);
+    const rest = decodeRequests(rpc.body)
+      .slice(1)
+      .map(() => ({ ...BACKPRESSURE, withheldBytes: 0 }));
+    rpc.respond(encodeOutcomes([...decodeOutcomes(await runForwarded(remote, first, users)), ...rest]));
+    await turn();
+  }
+
+  test('share one RPC, however many they are', async () => {
+    await submit(...pipeline(1000));
+    expect(await runAll(() => 1)).toEqual([1000]);
   });
 
-  test('are sent in RPCs of a bounded time when they are slow', async () => {
-    await roundTrip(0);
-    await submit(...pipeline(9));
-    expect(await runAll((size) => (size * RPC_CALLS.targetMs) / 2)).toEqual([1, 2, 2, 2, 2]);
+  test('are sent a few at a time to a leader that does not hand them back', async () => {
+    Object.assign(local.store, { format: FORMAT_OF.leaderSplitsGroups - 1 });
+    await submit(...pipeline(OLD_LEADER_MAX.slowCalls + 1));
+    expect(await runAll(() => 1)).toEqual([OLD_LEADER_MAX.slowCalls, 1]);
   });
 
-  test.each([
-    ['they came last', SLOW, 0],
-    ['they are another command', 'LRANGE l 0 -1', 10],
-  ])('overtake an overdue RPC and the clients that queue for the next if %s', async (_, line, later) => {
-    const others = (length: number): Request[] =>
-      Array.from({ length }, () => command(SLOW, new RecordingClient()));
-    await roundTrip(0);
-    await submit(...others(10), command(line), ...others(later));
-    expect(sizes()).toEqual([1]);
-    await pass(OVERDUE_MS);
+  test('do not wait for those that the leader has handed back, which take turns', async () => {
+    const others = Array.from({ length: 6 }, () => new RecordingClient());
+    await submit(...others.map((other) => command(SLOW, other)));
+    await runFirst();
+    await submit(command('HGETALL h'));
+    expect(sizes()).toEqual([5, 1]);
     rpcs.reverse();
     await run();
-    expect(client.replies).toHaveLength(1);
-    for (let round = 0; round < 10; round++) await pass(OVERDUE_MS);
-    expect(rpcs).toHaveLength(SLOW_RPCS_MAX);
+    expect(client.completed).toBe(1);
+    for (let count = 0; count < 3; count++) await runFirst();
+    expect(others.map(({ completed }) => completed)).toEqual([1, 1, 1, 1, 0, 0]);
   });
 
-  test('share no RPC with a pipeline if they come alone', async () => {
-    await submit(...pipeline(5));
-    await runAll(() => 0);
-    await submit(command('HGETALL h', new RecordingClient()), ...pipeline(5));
-    expect(await runAll(() => 0)).toEqual([1, 5]);
+  test('overtake a limited number of overdue RPCs', async () => {
+    await roundTrip(0);
+    await submit(command(SLOW));
+    await submit(command(SLOW, new RecordingClient()));
+    expect(rpcs).toHaveLength(1);
+    for (let round = 0; round < 10; round++) {
+      await pass(OVERDUE_MS);
+      await submit(command(SLOW, new RecordingClient()));
+    }
+    expect(rpcs).toHaveLength(RPCS_MAX[1]!);
   });
 
   test('wait for the next leader, however long they have queued', async () => {
     await submit(...pipeline(3));
     now += 2 * LEADER_WAIT_MS;
     known = null;
-    await run();
+    await runFirst();
     await pass(LEADER_WAIT_MS / 2);
     leading = true;
     await pass(100);
@@ -218,7 +233,8 @@ describe('requests that may be slow', () => {
   });
 
   test('are rejected in order when the forwarder stops', async () => {
-    await submit(...pipeline(3));
+    await submit(command(SLOW));
+    await submit(...pipeline(2));
     forwarder.stop();
     await turn();
     expect(client.replies).toEqual(['-UNKNOWN', 'refused', 'refused']);
@@ -240,6 +256,28 @@ test('requests of all clients share one RPC, and those that arrive meanwhile sha
   await run();
   expect(other.replies).toEqual(['2', ':3']);
   expect(forwarder.pendingBytes).toBe(0);
+});
+
+test.each([
+  [1, 1],
+  [40, 2],
+])('after a round trip of %i ms, %i RPCs are in flight, and a client is in only one', async (ms, count) => {
+  await submit(command('GET a'));
+  now += ms;
+  await run();
+  await submit(command('INCR a'));
+  await submit(command('INCR a'), command('INCR b', new RecordingClient()));
+  await pass(10);
+  expect(rpcs.map(({ body }) => decodeRequests(body).length)).toEqual(Array(count).fill(1));
+});
+
+test('an old leader gets only a few reads with the writes of a client', async () => {
+  Object.assign(local.store, { format: FORMAT_OF.leaderSplitsGroups - 1 });
+  const reads = (length: number): Request[] => Array.from({ length }, () => command('GET a'));
+  await submit(...reads(20), command('INCR a'), ...reads(20));
+  const sizes: number[] = [];
+  for (; rpcs.length > 0; await run()) sizes.push(decodeRequests(rpcs[0]!.body).length);
+  expect(sizes).toEqual([20, 1 + OLD_LEADER_MAX.reads, 20 - OLD_LEADER_MAX.reads]);
 });
 
 test('a command that the leader may not know is rejected, and the other requests run', async () => {
@@ -450,7 +488,7 @@ test('a reply gets an error if it exceeds the forwarding limit, alone or togethe
   set('c', 65 * 1024 * 1024);
   remote.store.endEntry();
   remote.lastProposedIndex = 1;
-  await submit(command('GETDEL a'), command('GETDEL b'), command('STRLEN c'), command('GET c'));
+  await submit(command('GETSET a 1'), command('GETSET b 1'), command('STRLEN c'), command('GET c'));
   while (rpcs.length > 0) await run();
   expect(client.replies.map((reply) => reply.slice(0, 9))).toEqual([
     'xxxxxxxxx',
@@ -589,13 +627,38 @@ describe('large replies', () => {
     expect(forwarder.pendingBytes).toBe(0);
   });
 
+  const inTransaction = (...lines: string[]): Request => {
+    return {
+      kind: 'transaction',
+      client,
+      calls: lines.map((line) => requestOf(line)),
+      watches: [],
+      once: null,
+    };
+  };
+  const small = Array.from({ length: 2000 }, (_, at) => String(at));
+  test.for<[string, string[][], () => Request[]]>([
+    [
+      'one field of a hash',
+      [['HSET', 'h', 'big', value, ...small]],
+      () => [command('HGET h big'), command('INCR n')],
+    ],
+    ['a transaction', [], () => [inTransaction('GET big', 'INCR n')]],
+    ['a value that the pipeline creates', [], () => [command('COPY big new'), command('GET new')]],
+    ['pops', [['RPUSH', 'l', ...Array(14).fill(value)]], () => [command('LPOP l')]],
+  ])('of %s do not add up to the limit', async ([, setup, step]) => {
+    for (const args of setup) remote.submit('log', requestOf(args));
+    remote.settle();
+    await submit(...Array.from({ length: 14 }, step).flat());
+    while (rpcs.length > 0) await run();
+    expect(client.replies.filter((reply) => reply.length === value.length).length).toBe(14);
+  });
+
   test('cause the requests that did not run, and later ones, to be returned to their connection for backpressure', async () => {
     const slow = new RecordingClient();
     slow.flowControl = {
       replyLimit: null,
       isCongested: () => false,
-      defers: () => false,
-      willDefer: () => false,
     };
     const reads = Array.from({ length: 4 }, () => command('GET big', slow));
     await submit(...reads);

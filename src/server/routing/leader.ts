@@ -1,4 +1,10 @@
-/** Runs forwarded requests on the leader as if their clients were here, and returns the outcomes. */
+/**
+ * Runs forwarded requests on the leader as if their clients were here, and returns the outcomes. The requests
+ * of each client are a group. What the engine hands back is reported as not run.
+ *
+ * A response waits for all requests of its RPC. So once one has run, those that still wait for a slice are
+ * handed back too, and an RPC takes about one slice however many slow requests it holds.
+ */
 import type { Denial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
@@ -13,8 +19,9 @@ import {
   type FlowControl,
   isBlocking,
   isWrite,
+  NO_RETRIES,
   type Request,
-  type RequestOrder,
+  type RequestGroup,
   unknownToLeader,
 } from '../engine/request.ts';
 import {
@@ -26,7 +33,8 @@ import {
 } from './codec.ts';
 import type { Withdrawable } from './deadlines.ts';
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../reply-limit.ts';
-import { CLIENT_REPLY_BYTES } from './reply-limits.ts';
+import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
+import { submitGroup } from '../engine/submit-group.ts';
 import { PROXY_MODE, routeInShard } from './router.ts';
 import { deniedRequestOf } from '../access/acl-log.ts';
 import { type Requester, permittedTo } from '../access/permission.ts';
@@ -43,6 +51,8 @@ export const FORWARDED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
  * reported as not run.
  */
 export const LARGE_RESPONSE_BYTES: number = 8 * 1024 * 1024;
+const POSTPONED: ForwardedOutcome = { ...BACKPRESSURE, withheldBytes: 0 };
+
 /**
  * Returns the maximum size of a forwarding RPC. `maxRequestBytes` limits the calls of a transaction and its
  * watched keys separately, and a one-byte argument is encoded as two bytes. A batch's size does not include
@@ -53,12 +63,12 @@ export function forwardedBytesMax(maxRequestBytes: number): number {
 }
 
 /**
- * Runs the requests of one RPC, in order. Rejects without running any if the bytes are not valid requests.
+ * Runs the requests of one RPC. Rejects without running any if the bytes are not valid requests.
  * `deletedAt`: when a user was last deleted, as an index in the forwarding node's log: see {@link Sender}.
  * `isAbandoned`: whether the forwarding node has stopped waiting for the response.
  */
 export async function runForwarded(
-  engine: Pick<Engine, 'leading' | 'submit' | 'activity' | 'now' | 'store'>,
+  engine: Pick<Engine, 'leading' | 'submit' | 'handBackHeld' | 'activity' | 'now' | 'store'>,
   body: Uint8Array,
   users: KnownUsers,
   deletedAt: () => number = () => users.deletedAt,
@@ -66,52 +76,78 @@ export async function runForwarded(
   withdrawable: Withdrawable | null = null,
 ): Promise<Uint8Array> {
   const arrived = decodeRequests(body);
-  const { promise, resolve: done } = Promise.withResolvers<void>();
   const rpc: RpcState = {
+    ...NO_RETRIES,
     bytes: 0,
-    last: null,
+    deferrableBytes: 0,
+    length: arrived.length,
     open: arrived.length,
-    order: { isForwarded: true, isCut: false },
+    hasLimits: arrived.every(({ limits }) => limits !== null),
     deletedAt,
     isAbandoned,
-    withdrawable,
-    withdrawnFrom: Infinity,
-    done,
+    isWithdrawn: () => withdrawable?.isWithdrawn === true || isAbandoned?.() === true,
+    first: Promise.withResolvers(),
+    all: Promise.withResolvers(),
   };
-  const clients = arrived.map((each, at) => new ForwardedClient(rpc, users, each, at));
-  const requests = arrived.map((each, at) => requestOf(each, clients[at] as ForwardedClient));
-  // All requests take one lane, so they run in order.
-  const lastWrite = requests.findLastIndex(isWrite);
-  const route = routeInShard(engine, lastWrite !== -1, PROXY_MODE);
-  for (const client of clients.slice(lastWrite + 1)) client.afterWrites = true;
-  arrived.forEach(({ limits }, at) => {
-    const client = clients[at] as ForwardedClient;
-    if (limits === null) return;
-    if (limits.previous > 0) client.previous = clients[at - limits.previous];
-    // A read before a write can't be repeated later.
-    if (limits.replyBytesMax > 0 && (client.afterWrites || isWrite(requests[at] as Request)))
-      client.replyBytesMax = limits.replyBytesMax;
-  });
+  const { pipelines, clients, requests } = groupByClient(arrived, rpc, users);
+  const route = routeInShard(engine, requests.some(isWrite), PROXY_MODE);
   // The forwarding node may still know a deleted user. It retries once it has applied the deletion.
   const isBehind = arrived.some(({ sender }) => sender !== null && sender.appliedIndex < deletedAt());
   // A leader that is still replaying its log may not have reached the cluster version that the forwarding
   // node knows.
   const isEarly = requests.some((request) => unknownToLeader(request, engine.store.format) !== null);
-  for (const request of requests) {
-    // A request is never forwarded twice.
-    if (route !== 'leader' && !isBehind && !isEarly) {
-      show(engine, request);
-      engine.submit(route, request);
-    } else request.client.complete(request, NOT_LEADER);
+  // A request is never forwarded twice.
+  if (route === 'leader' || isBehind || isEarly || arrived.length === 0)
+    return encodeOutcomes(arrived.map(() => NOT_LEADER));
+  const bytesMax = rpc.hasLimits ? replyBytesPerClient(arrived, pipelines) : Infinity;
+  for (const { group } of pipelines) {
+    submitGroup(engine, route, group, bytesMax);
+    if (!engine.activity.monitors.none) for (let at = 0; at < group.started; at++) show(engine, group.at(at));
   }
-  if (arrived.length > 0) await promise;
+  await rpc.first.promise;
+  if (rpc.hasLimits && rpc.open > 0) for (const { group } of pipelines) engine.handBackHeld(group);
+  await rpc.all.promise;
   return encodeOutcomes(clients.map((client) => client.outcome));
+}
+
+function groupByClient(
+  arrived: readonly DecodedRequest[],
+  rpc: RpcState,
+  users: KnownUsers,
+): { pipelines: ForwardedPipeline[]; clients: ForwardedClient[]; requests: Request[] } {
+  const pipelines: ForwardedPipeline[] = [];
+  const newPipeline = (): ForwardedPipeline =>
+    (pipelines[pipelines.length] = { group: new Group<Request>(rpc, true), bytes: 0 });
+  // In the formats without limits, any two requests may come from the same client.
+  let shared: ForwardedPipeline | undefined;
+  const clients: ForwardedClient[] = [];
+  const requests = arrived.map((each, at) => {
+    const isRetry = each.kind === 'command' && each.waits === 'again';
+    let pipeline: ForwardedPipeline;
+    if (isRetry || each.limits?.previous === 0) pipeline = newPipeline();
+    else if (each.limits === null) pipeline = shared ??= newPipeline();
+    else pipeline = clients[at - each.limits.previous]?.pipeline ?? newPipeline();
+    const request = requestOf(each, (clients[at] = new ForwardedClient(rpc, pipeline, users, each)));
+    pipeline.group.add([request]);
+    return request;
+  });
+  return { pipelines, clients, requests };
+}
+
+/** Divides the response, and the free memory of the forwarding node, among the clients with a pipeline. */
+function replyBytesPerClient(
+  arrived: readonly DecodedRequest[],
+  pipelines: readonly ForwardedPipeline[],
+): number {
+  let bytes = LARGE_RESPONSE_BYTES;
+  for (const { limits } of arrived) bytes = Math.min(bytes, limits?.replyBytesMax || Infinity);
+  const count = pipelines.filter(({ group }) => group.length > 1).length;
+  return Math.min(CLIENT_REPLY_BYTES, Math.floor(Math.max(SHORT_REPLY_BYTES, bytes) / count));
 }
 
 /** Shows a request to MONITOR. Only the node that forwarded the request knows its client. */
 function show(engine: Pick<Engine, 'activity' | 'now'>, request: Request): void {
   const { monitors } = engine.activity;
-  if (monitors.none) return;
   let { database = 0 } = request;
   for (const call of callsOf(request)) {
     database = databaseAfter(call, database);
@@ -122,21 +158,28 @@ function show(engine: Pick<Engine, 'activity' | 'now'>, request: Request): void 
 export type KnownUsers = Pick<Users, 'get' | 'current' | 'deletedAt' | 'open' | 'aclLog'>;
 
 /** State that the requests of one RPC share. */
-interface RpcState {
-  /** Total bytes of the replies so far, not counting the one in `last`. */
+interface RpcState extends GroupOwner<Request> {
+  /** The bytes of the complete replies, and of those among them that follow their client's last write. */
   bytes: number;
-  last: ReplyEncoder | null;
-  /** Number of requests that have no outcome yet. */
+  deferrableBytes: number;
+  /** The number of requests, and of those that have no outcome yet. */
+  readonly length: number;
   open: number;
-  /** Shared by all requests, because any two of them may come from the same client. */
-  readonly order: RequestOrder;
+  /** Only a node that has sent limits retries a postponed request at once. */
+  readonly hasLimits: boolean;
   readonly deletedAt: () => number;
   /** If so, no more requests run, because later ones of their clients may have overtaken them. */
   readonly isAbandoned: (() => boolean) | null;
-  readonly withdrawable: Withdrawable | null;
-  /** The position of the first write that a withdrawal has stopped. No later request runs either. */
-  withdrawnFrom: number;
-  readonly done: () => void;
+  /** Resolved when one request has its outcome, and when all have. */
+  readonly first: PromiseWithResolvers<void>;
+  readonly all: PromiseWithResolvers<void>;
+}
+
+/** State that the requests of one client share. */
+interface ForwardedPipeline {
+  readonly group: RequestGroup;
+  /** The bytes of the replies so far. Infinite after a withheld reply, because nothing may follow that. */
+  bytes: number;
 }
 
 /** Stands in for the client of one request. */
@@ -146,32 +189,33 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
   readonly replyLimit = null;
   readonly wait = null;
   outcome: ForwardedOutcome = NOT_LEADER;
+  readonly pipeline: ForwardedPipeline;
+  readonly group: RequestGroup;
   readonly #rpc: RpcState;
-  readonly #position: number;
   readonly #users: KnownUsers;
   readonly #sender: Sender | null;
   readonly #origin: readonly string[];
   #user: User | undefined;
-  /** Whether this request comes after all writes of the RPC. */
-  afterWrites = false;
-  /** The previous request of the same client in the RPC, and the bytes of the replies up to that one. */
-  previous: ForwardedClient | undefined;
-  #bytesBefore = 0;
+  /** Whether this is a read that no write of its client follows. Known when its reply is written. */
+  #isDeferrable = false;
   /** See `ClientLimits`. */
-  replyBytesMax = 0;
+  #replyBytesMax: number;
   #encoder: ReplyEncoder | null = null;
 
-  constructor(rpc: RpcState, users: KnownUsers, { sender, origin }: DecodedRequest, position: number) {
-    this.#position = position;
+  constructor(
+    rpc: RpcState,
+    pipeline: ForwardedPipeline,
+    users: KnownUsers,
+    { sender, origin, limits }: DecodedRequest,
+  ) {
+    this.pipeline = pipeline;
+    this.group = pipeline.group;
+    this.#replyBytesMax = limits?.replyBytesMax ?? 0;
     this.#origin = origin;
     this.#rpc = rpc;
     this.#users = users;
     this.#sender = sender;
     this.#user = sender === null ? undefined : users.get(sender.user);
-  }
-
-  get order(): RequestOrder {
-    return this.#rpc.order;
   }
 
   get remoteAddress(): string {
@@ -190,24 +234,11 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     return this.#sender?.mayNeedPassword === true;
   }
 
-  isCongested(): boolean {
-    return false;
-  }
-
-  defers(read: Request): boolean {
-    return this.willDefer(read);
-  }
-
-  willDefer(request: Request): boolean {
-    const { bytes, last, isAbandoned, withdrawable, withdrawnFrom } = this.#rpc;
-    if (this.#position >= withdrawnFrom || isAbandoned?.() === true) return true;
-    if (withdrawable?.isWithdrawn === true && isWrite(request)) {
-      this.#rpc.withdrawnFrom = this.#position;
-      return true;
-    }
-    if (!this.afterWrites || isBlocking(request)) return false;
-    if (this.previous !== undefined) this.#bytesBefore = this.previous.#clientBytes;
-    return this.#bytesBefore > CLIENT_REPLY_BYTES || bytes + (last?.length ?? 0) > LARGE_RESPONSE_BYTES;
+  isCongested(read: Request | null): boolean {
+    const { bytes, hasLimits, isAbandoned } = this.#rpc;
+    if (isAbandoned?.() === true) return true;
+    if (read !== null && isBlocking(read)) return false;
+    return (hasLimits && this.pipeline.bytes > CLIENT_REPLY_BYTES) || bytes > LARGE_RESPONSE_BYTES;
   }
 
   permitted(request: Request): Request {
@@ -220,33 +251,34 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     return permittedTo(isKnown ? this.#users.current(this.#user) : undefined, request, this);
   }
 
-  /** The bytes of the client's replies so far. Nothing may follow a reply that is withheld. */
-  get #clientBytes(): number {
-    return this.#encoder?.overflowed === true ? Infinity : this.#bytesBefore + (this.#encoder?.length ?? 0);
-  }
-
   noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {
     const denied = deniedRequestOf(denial, command, args, this.#sender?.user ?? '', inTransaction);
     this.#users.aclLog.add({ ...denied, client: 'addr=forwarded' }, performance.now());
   }
 
   get reply(): ReplyEncoder {
-    if (this.#encoder === null) {
-      const rpc = this.#rpc;
-      // Replies are written sequentially, so the previous one is complete.
-      rpc.bytes += rpc.last?.length ?? 0;
-      const before = this.afterWrites ? 0 : rpc.bytes;
-      const asked =
-        this.replyBytesMax === 0 ? Infinity : Math.max(SHORT_REPLY_BYTES, this.replyBytesMax - rpc.bytes);
-      this.#encoder = new MeasuringEncoder(Math.min(FORWARDED_REPLY_BYTES_MAX - before, asked));
-      rpc.last = this.#encoder;
-    }
-    return this.#encoder;
+    if (this.#encoder !== null) return this.#encoder;
+    const { group } = this;
+    const { bytes, deferrableBytes } = this.#rpc;
+    group.rejectOvertaken();
+    this.#isDeferrable = group.isPastWrites;
+    // A read before a write can't be repeated later.
+    if (this.#replyBytesMax > 0 && !this.#isDeferrable && !isWrite(group.at(0))) this.#replyBytesMax = 0;
+    const before = this.#isDeferrable ? 0 : bytes - deferrableBytes;
+    const asked =
+      this.#replyBytesMax === 0 ? Infinity : Math.max(SHORT_REPLY_BYTES, this.#replyBytesMax - bytes);
+    return (this.#encoder = new MeasuringEncoder(Math.min(FORWARDED_REPLY_BYTES_MAX - before, asked)));
   }
 
   complete(_request: Request, outcome: Outcome): void {
+    const rpc = this.#rpc;
     this.outcome = this.#toForwarded(outcome);
-    if (--this.#rpc.open === 0) this.#rpc.done();
+    const bytes = this.#encoder?.length ?? 0;
+    rpc.bytes += bytes;
+    if (this.#isDeferrable) rpc.deferrableBytes += bytes;
+    this.pipeline.bytes += this.#encoder?.overflowed === true ? Infinity : bytes;
+    if (rpc.open === rpc.length) rpc.first.resolve();
+    if (--rpc.open === 0) rpc.all.resolve();
   }
 
   #toForwarded(outcome: Outcome): ForwardedOutcome {
@@ -254,10 +286,7 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
       case 'replied':
         return this.#withReply(outcome.repeated);
       case 'notRun':
-        // Only a node that has sent limits can decode `withheldBytes`.
-        return outcome.reason === 'backpressure' && this.#bytesBefore > CLIENT_REPLY_BYTES
-          ? { ...outcome, withheldBytes: 0 }
-          : outcome;
+        return outcome.reason === 'backpressure' && this.#rpc.hasLimits ? POSTPONED : outcome;
       case 'watched':
       case 'blocked':
       case 'unknown':
@@ -271,9 +300,9 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
   #withReply(repeated: boolean): ForwardedOutcome {
     const encoder = this.reply;
     if (!encoder.overflowed) return { kind: 'reply', reply: encoder.view(), repeated };
-    if (this.replyBytesMax === 0) return { kind: 'tooLong' };
+    if (this.#replyBytesMax === 0) return { kind: 'tooLong' };
     const bytes = encoder.size;
-    const mayFitLater = this.afterWrites && bytes <= FORWARDED_REPLY_BYTES_MAX;
+    const mayFitLater = this.#isDeferrable && bytes <= FORWARDED_REPLY_BYTES_MAX;
     return mayFitLater ? { ...BACKPRESSURE, withheldBytes: bytes } : { kind: 'tooLong', bytes };
   }
 }

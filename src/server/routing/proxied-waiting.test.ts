@@ -5,7 +5,8 @@ import { StateMachine } from '../../store/state-machine.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { BlockedClients, TIMED_OUT } from '../engine/blocking/blocked-clients.ts';
 import { REPLIED } from '../engine/outcome.ts';
-import type { Request } from '../engine/request.ts';
+import { ownShard } from './target.ts';
+import { groupOfOne, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { encodeOutcomes } from './codec.ts';
 import { runForwarded } from './leader.ts';
@@ -39,7 +40,7 @@ let applied: number;
 /** Forwards a command that may block, for a new client. */
 function ask(line: string): RecordingClient {
   const client = new RecordingClient({ arrayLengths: false });
-  const submit = (request: Request): void => forwarder.submit(request);
+  const submit = (request: Request): void => forwarder.submit(groupOfOne(request));
   submit(client.blocking(line, blocked, submit));
   return client;
 }
@@ -54,16 +55,15 @@ beforeEach(() => {
   rpcs = [];
   applied = 0;
   forwarder = new Forwarder({
-    self: SELF.id,
-    engine: {
+    target: ownShard(SELF.id, {
       get leading() {
         return leading;
       },
       successor: null,
       leaderAddress: () => OTHER,
-      store: { format: FORMAT_MAX, appliedIndex: 7 },
+      store: { format: FORMAT_MAX, appliedIndex: 7 } as StateMachine,
       submit: (_lane, request) => own.push(request),
-    },
+    }),
     clock,
     ask: (_to, body) => new Promise((respond, fail) => rpcs.push({ body: Buffer.from(body), respond, fail })),
   });
@@ -258,7 +258,7 @@ test('the retry goes to the local log when this node becomes the leader', async 
 
 test('a "blocked" result for a request that cannot block is treated as a missing response', async () => {
   const client = new RecordingClient();
-  forwarder.submit(requestOf('RPUSH k v', client));
+  forwarder.submit(groupOfOne(requestOf('RPUSH k v', client)));
   await turn();
   rpcs.shift()!.respond(encodeOutcomes([{ kind: 'blocked', wait: null, seen: [] }]));
   await turn();

@@ -5,9 +5,6 @@
 import type { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
 import { type Client, isBlocking, isWrite, type Request } from '../engine/request.ts';
 
-/** Once a client's replies exceed this size, its reads after the last write of the RPC are postponed. */
-export const CLIENT_REPLY_BYTES: number = 1024 * 1024;
-
 /** What the leader knows of the client of a request. */
 export interface ClientLimits {
   /** How many requests earlier in the RPC the same client's previous request is; 0 if there is none. */
@@ -25,6 +22,12 @@ export class LimitWriter {
   readonly #lastPositions = new Map<Client, number>();
   #client: Client | null = null;
   #position = 0;
+  readonly #memoryShare: number;
+
+  /** `memoryShare`: the fraction of the memory for replies that this RPC may use. */
+  constructor(memoryShare: number) {
+    this.#memoryShare = memoryShare;
+  }
 
   write(writer: ByteWriter, request: Request): void {
     const { client } = request;
@@ -35,7 +38,7 @@ export class LimitWriter {
       this.#client = client;
       writer.varint(position - (this.#lastPositions.get(client) ?? position));
     }
-    const bytes = replyBytesMaxOf(request);
+    const bytes = Math.floor(this.#memoryShare * replyBytesMaxOf(request));
     writer.varint(bytes === Infinity ? 0 : Math.max(1, bytes));
   }
 }

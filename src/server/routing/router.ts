@@ -6,7 +6,15 @@ import type { Call } from '../../store/command.ts';
 import { noReply } from '../../store/reply.ts';
 import { isKeylessLeaseCommand } from '../../store/scope.ts';
 import type { Engine } from '../engine/engine.ts';
-import { type Client, type Lane, NODE_CLIENT, type Request } from '../engine/request.ts';
+import {
+  type Client,
+  groupOfOne,
+  type Lane,
+  NODE_CLIENT,
+  type Request,
+  type RequestGroup,
+} from '../engine/request.ts';
+import { submitGroup } from '../engine/submit-group.ts';
 import { clusterDown, outcomeUnknown } from '../errors.ts';
 
 /** A lane of this node's engine, the forwarder to the leader, or the proxy to the shards. */
@@ -26,7 +34,7 @@ interface ShardRoutes {
   readonly isSharded: boolean;
   readonly mayBeStale: boolean;
   readonly own: { owns(slot: number): boolean };
-  readonly proxy: { submit(request: Request, isProxied: boolean): void };
+  readonly proxy: { submit(group: RequestGroup, isProxied: boolean): void };
 }
 
 /** The outcome of {@link Router.call}. `text`: the reply, if it is a bulk string. */
@@ -35,21 +43,22 @@ export interface CallResult {
   text: string | null;
 }
 
-export type LocalEngine = Pick<Engine, 'leading' | 'successor' | 'submit'>;
+export type LocalEngine = Pick<Engine, 'leading' | 'successor' | 'store' | 'submit'>;
 
-/** See `follower.ts`. */
-export interface ToLeader {
-  submit(request: Request): void;
-  fork?(): ToLeader;
+/** A way to a leader. Replies come later, never within `submit`. */
+export interface GroupRoute {
+  /** Call again after adding requests to the group. */
+  submit(group: RequestGroup): void;
+  fork?(): GroupRoute;
   stop?(): void;
 }
 
 export class Router {
   readonly #engine: LocalEngine;
-  readonly #forwarder: ToLeader;
+  readonly #forwarder: GroupRoute;
   #shards: ShardRoutes | null = null;
 
-  constructor(engine: LocalEngine, forwarder: ToLeader) {
+  constructor(engine: LocalEngine, forwarder: GroupRoute) {
     this.#engine = engine;
     this.#forwarder = forwarder;
   }
@@ -101,15 +110,21 @@ export class Router {
     return mode.proxy && this.#shards?.mayBeStale === false;
   }
 
-  /** The reply comes later, never within this call. `mode` matters only for the route `shard`. */
+  /** Submits the new requests of the group. `mode` matters only for the route `shard`. */
+  submitGroup(route: Route, group: RequestGroup, mode?: RoutingMode): void {
+    if (route === 'leader') this.#forwarder.submit(group);
+    else if (route === 'shard') this.#shards?.proxy.submit(group, mode?.proxy === true);
+    else submitGroup(this.#engine, route, group);
+  }
+
+  /** The same for a client that has one request at a time. */
   submit(route: Route, request: Request, mode?: RoutingMode): void {
-    if (route === 'leader') this.#forwarder.submit(request);
-    else if (route === 'shard') this.#shards?.proxy.submit(request, mode?.proxy === true);
+    if (isRemote(route)) this.submitGroup(route, groupOfOne(request), mode);
     else this.#engine.submit(route, request);
   }
 
   /** Returns a new way to the leader, with RPCs of its own. The caller has to stop it. */
-  newForwarder(): ToLeader {
+  newForwarder(): GroupRoute {
     return this.#forwarder.fork?.() ?? this.#forwarder;
   }
 
@@ -154,7 +169,7 @@ export function servesOnFollower(write: boolean, mode: RoutingMode): boolean {
   return mode.proxy || (mode.readsHere && !write);
 }
 
-export function isRemote(route: Route): boolean {
+export function isRemote(route: Route): route is Exclude<Route, Lane> {
   return route === 'leader' || route === 'shard';
 }
 

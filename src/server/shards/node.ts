@@ -24,6 +24,7 @@ export interface ShardNode {
     | 'term'
     | 'successor'
     | 'submit'
+    | 'handBackHeld'
     | 'store'
     | 'events'
     | 'blocked'

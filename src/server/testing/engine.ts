@@ -104,6 +104,8 @@ export class FakeEngine implements Engine {
     if (!this.holding) this.#schedule();
   }
 
+  handBackHeld(): void {}
+
   /** Number of pending requests. */
   get open(): number {
     return this.#queues.log.length + this.#queues.read.length;

@@ -8,16 +8,24 @@ import { systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
-import type { Forwarder } from '../routing/follower.ts';
+import type { Request } from '../engine/request.ts';
 import { LockWaits } from '../locks/lock-waits.ts';
 import { Router } from '../routing/router.ts';
+import { routeOf } from './requests.ts';
 import { RawClient } from './socket.ts';
 
-export type TestPortOptions = Partial<ClientPortOptions> & { readonly forwarder?: Pick<Forwarder, 'submit'> };
+export type TestPortOptions = Partial<ClientPortOptions> & {
+  readonly forwarder?: { submit(request: Request): void };
+};
 
 /** A client port on a free TCP port, silent, without password or forwarding; `options` override this. */
 export function portOf(engine: Engine, options: TestPortOptions = {}): ClientPort {
-  const { router = new Router(engine, options.forwarder ?? { submit() {} }) } = options;
+  const {
+    router = new Router(
+      engine,
+      routeOf((request) => options.forwarder?.submit(request)),
+    ),
+  } = options;
   return new ClientPort({
     engine,
     host: '127.0.0.1',

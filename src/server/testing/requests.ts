@@ -10,11 +10,14 @@ import {
   type ClientIdentity,
   type CommandRequest,
   type FlowControl,
+  NO_RETRIES,
   NODE_CLIENT,
   type Request,
-  type RequestOrder,
+  type RequestGroup,
   type Waits,
 } from '../engine/request.ts';
+import { Group } from '../engine/request-group.ts';
+import type { GroupRoute } from '../routing/router.ts';
 
 /** A command, either as its arguments or as one line with spaces between them. */
 type Command = string | readonly string[];
@@ -25,6 +28,26 @@ function callOf(command: Command): ReturnType<typeof call> {
 
 export function requestOf(command: Command, client: Client = new RecordingClient()): CommandRequest {
   return { kind: 'command', client, ...callOf(command), once: null };
+}
+
+/** Returns an empty group. What is handed back completes as not run. */
+export function newGroup(isForwarded: boolean = false): RequestGroup {
+  return new Group(NO_RETRIES, isForwarded);
+}
+
+/** Adds the request to its client's group, if that has one, as a request in progress. */
+export function started<Some extends Request>(request: Some): Some {
+  request.client.group?.add([request]).start();
+  return request;
+}
+
+/** A route that passes on each request. End them with `reportOutcome`, or in an engine. */
+export function routeOf(submit: (request: Request) => unknown): GroupRoute {
+  return {
+    submit(group) {
+      while (group.started < group.length) submit(group.start());
+    },
+  };
 }
 
 /** Applies a command as the next log entry, as a follower does. */
@@ -48,7 +71,7 @@ export class RecordingClient implements Client {
   readonly reply: ReplyWriter;
   readonly identity: ClientIdentity = { ...NODE_CLIENT.identity };
   flowControl: FlowControl | null = null;
-  order: RequestOrder | null = null;
+  group: RequestGroup | null = null;
   /** The number of requests that have their final outcome. */
   completed = 0;
   readonly notRun: Request[] = [];
@@ -80,7 +103,7 @@ export class RecordingClient implements Client {
     if (outcome.kind === 'watched') this.watches = outcome.watches;
     if (outcome.kind === 'notRun') {
       this.notRun.push(request);
-      if (outcome.reason === 'wrongShard' && this.order?.isForwarded === true) this.replies.push('returned');
+      if (outcome.reason === 'wrongShard' && this.group?.isForwarded === true) this.replies.push('returned');
       else if (outcome.reason !== 'backpressure') this.replies.push('refused');
     }
     writeOutcome(request, outcome);

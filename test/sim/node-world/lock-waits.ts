@@ -7,6 +7,7 @@ import { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import { Router } from '../../../src/server/routing/router.ts';
 
 export { queuedLock } from '../../../src/store/commands/lock-arguments.ts';
+import { routeOf } from '../../../src/server/testing/requests.ts';
 
 /** Forwarding is not simulated: a follower's request fails as if it could not reach the leader. */
 export function lockWaitsOf(engine: Driver, clock: Clock): LockWaits {
@@ -14,6 +15,6 @@ export function lockWaitsOf(engine: Driver, clock: Clock): LockWaits {
     clock.soon(() => {
       request.client.complete(request, NOT_LEADER);
     });
-  const router = new Router(engine, { submit });
+  const router = new Router(engine, routeOf(submit));
   return new LockWaits({ engine, router, clock, announceCommit: () => engine.announceCommit() });
 }

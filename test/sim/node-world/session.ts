@@ -33,7 +33,7 @@ export class Session implements Client {
   readonly reply: Recorder = new Recorder();
   readonly identity: ClientIdentity = NODE_CLIENT.identity;
   readonly flowControl = null;
-  readonly order = null;
+  readonly group = null;
   watches: readonly Watch[] = [];
   #block: ((outcome: Blocked) => void) | null = null;
   readonly #listener: SessionListener;

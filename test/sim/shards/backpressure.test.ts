@@ -2,18 +2,11 @@
  * Tests that a proxy fetches only the replies that its clients and its memory can take. Times are virtual.
  */
 import { describe, expect, test } from 'vitest';
-import { BACKPRESSURE, type Outcome } from '../../../src/server/engine/outcome.ts';
-import {
-  type Client,
-  type FlowControl,
-  NODE_CLIENT,
-  type Request,
-} from '../../../src/server/engine/request.ts';
 import { ReplyReservation } from '../../../src/server/reply-limit.ts';
-import { Recorder } from '../../../src/store/testing/harness.ts';
 import { callOf } from '../../../src/store/table.ts';
 import { command, transaction } from './caller.ts';
 import type { SimNode } from './node.ts';
+import { PipelinedClient } from './pipelined-client.ts';
 import { HIGH, LOW, runSharded, type Story } from './scripted.ts';
 
 const MIB = 2 ** 20;
@@ -29,52 +22,40 @@ const multi = (...lines: string[]) =>
     null,
   );
 
-/** Applies backpressure like a connection, and reads only when it is told to. */
-class SlowClient implements Client {
-  readonly reply = new Recorder();
-  readonly identity = { ...NODE_CLIENT.identity, userName: 'default' };
-  readonly flowControl: FlowControl = this;
-  readonly order = null;
-  readonly defers = (): boolean => false;
-  readonly willDefer = this.defers;
+/** Reads only when it is told to. */
+class SlowClient {
   readonly replyLimit: ReplyReservation;
-  readonly #node: SimNode;
-  #waiting: Request[];
-  #pending = 0;
+  readonly #client: PipelinedClient;
   #read = 0;
   #idle = (): void => {};
 
   constructor(node: SimNode, lines: readonly string[]) {
-    this.#node = node;
-    this.replyLimit = new ReplyReservation(node.memory);
-    this.#waiting = lines.map((line) => command(line.split(' '))(this, node));
+    const client: PipelinedClient = (this.#client = new PipelinedClient(node, {
+      unreadBytes: () => client.writer.replies.slice(this.#read).join('').length,
+      onProgress: () => {
+        client.backPressure.awaitReservation(this.replyLimit.withheldBytes > 0);
+        if (!client.pipeline.hasPending) this.#idle();
+      },
+    }));
+    client.replyLimit = this.replyLimit = new ReplyReservation(node.memory);
+    for (const line of lines)
+      client.pipeline.add(command(line.split(' '))(client, node), line.startsWith('incr'));
   }
 
   /** The length of each string, or the reply itself. */
   get replies(): unknown[] {
-    return this.reply.replies.map((reply) => (typeof reply === 'string' ? reply.length : reply));
+    return this.#client.writer.replies.map((reply) => (typeof reply === 'string' ? reply.length : reply));
   }
 
   /** Reads all replies, and resolves when the proxy has stopped working for this client. */
   read(): Promise<void> {
-    const requests = this.#waiting.splice(0);
-    [this.#read, this.#pending] = [this.reply.replies.length, requests.length];
-    for (const request of requests) this.#node.shards.proxy.submit(request, true);
+    this.#read = this.replies.length;
+    this.#client.pipeline.submit();
     return new Promise((resolve) => (this.#idle = resolve));
   }
 
   async readAll(): Promise<void> {
-    while (this.#waiting.length > 0) await this.read();
-  }
-
-  isCongested(): boolean {
-    return this.reply.replies.slice(this.#read).join('').length > MIB;
-  }
-
-  complete(request: Request, outcome: Outcome): void {
-    if (outcome === BACKPRESSURE) this.#waiting.push(request);
-    else if (outcome.kind !== 'replied') this.reply.error(outcome.kind);
-    if (--this.#pending === 0) this.#idle();
+    while (!this.#client.pipeline.idle) await this.read();
   }
 }
 
@@ -121,7 +102,7 @@ describe('a client that does not read gets few replies, and later all of them in
     withValues(async (story) => {
       const client = new SlowClient(story.node('main'), repeat(20, `get ${FAR}`, `incr ${HIGH}n`));
       await client.read();
-      expect(client.replies.length).toBeLessThanOrEqual(16);
+      expect(client.replies.length).toBeLessThanOrEqual(3);
       await client.readAll();
       expect(client.replies).toEqual(Array.from({ length: 20 }, (_, at) => [VALUE_BYTES + 1, at + 1]).flat());
     }));

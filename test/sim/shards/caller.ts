@@ -2,7 +2,7 @@
 import { permittedTo } from '../../../src/server/access/permission.ts';
 import type { Connection } from '../../../src/server/clients/connection.ts';
 import { awaitsSlot, shardRedirection } from '../../../src/server/clients/slots.ts';
-import { BACKPRESSURE, type Blocked } from '../../../src/server/engine/outcome.ts';
+import type { Blocked, Outcome as EngineOutcome } from '../../../src/server/engine/outcome.ts';
 import { writeOutcome } from '../../../src/server/testing/requests.ts';
 import {
   type Client,
@@ -17,6 +17,7 @@ import type { Once } from '../../../src/store/replicated/exactly-once.ts';
 import { callOf } from '../../../src/store/table.ts';
 import { Recorder, type Reply } from '../../../src/store/testing/harness.ts';
 import type { SimNode } from './node.ts';
+import { PipelinedClient, REFUSED } from './pipelined-client.ts';
 import type { World } from './world.ts';
 import { Footprint, footprintOf } from '../../../src/store/slots/footprint.ts';
 
@@ -42,7 +43,7 @@ const HELD_MS_MAX = {
   lock: 4500,
 };
 /** Errors that guarantee that the request had no effect. */
-const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED)\b|non local key/;
+const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED|refused)\b|non local key/;
 
 export type Outcome =
   | {
@@ -90,7 +91,7 @@ export function block(world: World, node: SimNode, request: Request, { wait, see
   const elsewhere = (key: string) => {
     world.count('client waits for a key of another shard');
     node.shards.remoteKeys.follow(key, 0);
-    return (retry: Request) => node.shards.proxy.submit(retry, true);
+    return (retry: Request) => node.router.submit('shard', retry, PROXY_MODE);
   };
   const submit = (retry: Request): void => node.router.submit(routeInShard(node, true, PROXY_MODE), retry);
   node.blocked.add({ request, wait, submit, seen, anyLeader: true, elsewhere });
@@ -154,18 +155,17 @@ export function callAt(
   asks: readonly RequestFactory[],
 ): Promise<{ outcomes: Outcome[]; slot: number }> {
   return new Promise((resolve) => {
-    const recorder = new Recorder();
-    const [refused, repeated] = [new Set<number>(), new Set<number>()];
+    const repeated = new Set<number>();
     let watches: readonly Watch[] = [];
     let [open, since] = [asks.length, world.time.now];
     // A third of the clients read their replies slowly.
     const readsSlowly = way === 'proxy' && asks.length > 1 && Math.floor(since) % 3 === 0;
-    const takenBack: Request[] = [];
     let readReplies = 0;
-    const resubmit = (): void => {
+    const read = (): void => {
       readReplies = recorder.replies.length;
+      if (!node.isAlive || proxied?.pipeline.hasBuffered !== true) return;
       world.count('pipeline taken back');
-      if (node.isAlive) for (const request of takenBack.splice(0)) node.shards.proxy.submit(request, true);
+      proxied.pipeline.submit();
     };
     // Checks how long the node held a request, counted from when all earlier requests of the pipeline had
     // their replies.
@@ -183,59 +183,64 @@ export function callAt(
       node.exitListeners.delete(end);
       const outcomes = asks.map((_, at): Outcome => {
         const reply = open > 0 ? undefined : recorder.replies[at];
-        if (refused.has(at) || (reply instanceof Error && NOT_RUN.test(reply.message)))
-          return { kind: 'refused' };
+        if (reply instanceof Error && NOT_RUN.test(reply.message)) return { kind: 'refused' };
         if (reply === undefined || (reply instanceof Error && /^(?:UNKNOWN|CLUSTERDOWN)/.test(reply.message)))
           return { kind: 'unknown' };
         return { kind: 'reply', reply, watches, isRepeated: repeated.has(at) };
       });
       resolve({ outcomes, slot });
     };
-    const client: Client = {
+    const onCompleted = (outcome: EngineOutcome): void => {
+      if (outcome.kind === 'watched') ({ watches } = outcome);
+      if (outcome.kind === 'replied' && outcome.repeated) repeated.add(recorder.replies.length - 1);
+    };
+    const onProgress = (): void => {
+      const left = proxied === null ? open - 1 : proxied.pipeline.length + asks.length - sent;
+      world.check(
+        left >= 0 && recorder.replies.length === asks.length - left,
+        () => `${node.url} has not given each request one reply`,
+      );
+      if (readsSlowly) world.time.after(READING_MS, read);
+      for (let count = open - left; count > 0; count--) completed();
+    };
+    const onBlocked = (_request: Request, outcome: Blocked): void =>
+      block(world, node, requests[asks.length - open]!, outcome);
+    const identity = {
+      ...NODE_CLIENT.identity,
+      userName: 'default',
+      permitted: (request: Request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
+    };
+    const unreadBytes = (): number => (readsSlowly && recorder.replies.length > readReplies ? Infinity : 0);
+    const options = { identity, onCompleted, onProgress, onBlocked, unreadBytes };
+    const proxied = way === 'proxy' ? new PipelinedClient(node, options) : null;
+    const recorder: Recorder = proxied?.writer ?? new Recorder();
+    const client: Client = proxied ?? {
+      ...NODE_CLIENT,
       reply: recorder,
-      identity: {
-        ...NODE_CLIENT.identity,
-        userName: 'default',
-        permitted: (request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
-      },
-      order: null,
-      flowControl: readsSlowly
-        ? {
-            replyLimit: null,
-            isCongested: () => recorder.replies.length > readReplies,
-            defers: () => false,
-            willDefer: () => false,
-          }
-        : null,
+      identity,
       complete(request, outcome) {
-        const at = asks.length - open;
-        world.check(open > 0, () => `${node.url} has completed a request twice`);
-        if (outcome.kind === 'blocked') return block(world, node, requests[at]!, outcome);
-        if (outcome === BACKPRESSURE) {
-          if (takenBack.push(request) === 1) world.time.after(READING_MS, resubmit);
-          return;
-        }
-        if (outcome.kind === 'watched') ({ watches } = outcome);
-        if (outcome.kind === 'replied' && outcome.repeated) repeated.add(at);
-        if (outcome.kind === 'notRun') {
-          refused.add(at);
-          recorder.nullArray();
-        }
+        if (outcome.kind === 'blocked') return onBlocked(request, outcome);
+        if (outcome.kind === 'notRun') recorder.error(REFUSED);
         writeOutcome(request, outcome);
-        world.check(
-          recorder.replies.length === at + 1,
-          () => `${node.url} has not given each request one reply`,
-        );
-        completed();
+        onCompleted(outcome);
+        onProgress();
       },
     };
+    // Half of the pipelines arrive in two parts.
+    let sent = Math.floor(since) % 2 === 0 ? asks.length : Math.ceil(asks.length / 2);
     const requests = asks.map((ask) => ask(client, node));
     const { slot } = footprintOf(requests.at(-1)!, footprint);
     if (!node.isAlive || node.store.appliedIndex < node.servesFrom)
       return resolve({ outcomes: asks.map(() => ({ kind: 'refused' })), slot });
     node.exitListeners.add(end);
-    for (const request of requests)
-      if (way === 'proxy') node.shards.proxy.submit(request, true);
-      else node.submit(isWrite(request) ? 'log' : 'read', request);
+    if (proxied === null) {
+      for (const request of requests) node.submit(isWrite(request) ? 'log' : 'read', request);
+      return;
+    }
+    proxied.send(requests.slice(0, sent));
+    if (sent < asks.length)
+      node.shards.node.clock.after(READING_MS, () =>
+        proxied.send(requests.slice(sent, (sent = asks.length))),
+      );
   });
 }

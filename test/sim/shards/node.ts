@@ -9,11 +9,12 @@ import { ClientMemory } from '../../../src/server/client-memory.ts';
 import type { Clock } from '../../../src/server/clock.ts';
 import { catalogue } from '../../../src/server/commands/table.ts';
 import { BlockedClients } from '../../../src/server/engine/blocking/blocked-clients.ts';
-import type { Lane, Request } from '../../../src/server/engine/request.ts';
+import type { Lane, Request, RequestGroup } from '../../../src/server/engine/request.ts';
 import { Requests } from '../../../src/server/engine/requests.ts';
 import { StoreEvents } from '../../../src/server/engine/store-events.ts';
 import { DeadlineChecker, Deadlines, type SendRpc } from '../../../src/server/routing/deadlines.ts';
 import { Forwarder } from '../../../src/server/routing/follower.ts';
+import { ownShard } from '../../../src/server/routing/target.ts';
 import { runForwarded } from '../../../src/server/routing/leader.ts';
 import { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import type { Members } from '../../../src/server/health/members.ts';
@@ -123,7 +124,7 @@ export class SimNode {
         ),
       );
     const deadlines = new Deadlines(clock, ask, () => {});
-    const forwarder = new Forwarder({ self: asNodeId(url), engine: this, clock, ask, deadlines });
+    const forwarder = new Forwarder({ target: ownShard(asNodeId(url), this), clock, ask, deadlines });
     this.router = new Router(this, forwarder);
     this.shards = new Shards({
       engine: this,
@@ -234,6 +235,10 @@ export class SimNode {
 
   submit(lane: Lane, request: Request): void {
     this.#requests.submit(lane, request);
+  }
+
+  handBackHeld(group: RequestGroup): void {
+    this.#requests.handBackHeld(group);
   }
 
   get behindMs(): number {

@@ -1,12 +1,10 @@
 /** Runs a scripted test in the simulator, in virtual time, without random faults. */
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import type { Ranges } from '../../../src/store/slots/ranges.ts';
-import { Recorder } from '../../../src/store/testing/harness.ts';
-import { writeOutcome } from '../../../src/server/testing/requests.ts';
-import { type Client, NODE_CLIENT } from '../../../src/server/engine/request.ts';
 import { block, type RequestFactory, command } from './caller.ts';
 import type { Group } from './group.ts';
 import type { SimNode } from './node.ts';
+import { PipelinedClient } from './pipelined-client.ts';
 import { World } from './world.ts';
 
 /** Hash tags in the lower and the upper half of the slots. */
@@ -42,28 +40,22 @@ export class Story {
     ...requests: readonly (string | readonly string[] | RequestFactory)[]
   ): Promise<unknown[]> {
     const node = this.node(shard);
-    const recorder = new Recorder();
-    let open = requests.length;
     return new Promise((resolve) => {
-      const client: Client = {
-        ...NODE_CLIENT,
-        reply: recorder,
-        identity: { ...NODE_CLIENT.identity, userName: 'default' },
-        complete: (request, outcome) => {
-          if (outcome.kind === 'blocked') return block(this.world, node, request, outcome);
-          if (outcome.kind === 'notRun') recorder.error('refused');
-          writeOutcome(request, outcome);
-          if (--open > 0) return;
-          resolve(recorder.replies.map((reply) => (reply instanceof Error ? `-${reply.message}` : reply)));
+      const client: PipelinedClient = new PipelinedClient(node, {
+        onBlocked: (request, outcome) => block(this.world, node, request, outcome),
+        onProgress() {
+          if (!client.pipeline.idle) return;
+          resolve(
+            client.writer.replies.map((reply) => (reply instanceof Error ? `-${reply.message}` : reply)),
+          );
         },
-      };
-      for (const request of requests) {
-        const ask =
-          typeof request === 'function'
-            ? request
-            : command(typeof request === 'string' ? request.split(' ') : request);
-        node.shards.proxy.submit(ask(client, node), true);
-      }
+      });
+      const asks = requests.map((request) =>
+        typeof request === 'function'
+          ? request
+          : command(typeof request === 'string' ? request.split(' ') : request),
+      );
+      client.send(asks.map((ask) => ask(client, node)));
     });
   }
 

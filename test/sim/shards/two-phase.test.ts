@@ -302,6 +302,7 @@ describe('a WATCH across shards', () => {
       kind: 'watch',
       client: {
         ...client,
+        reply: client.reply,
         complete(completed, outcome) {
           if (outcome.kind === 'watched') keys.push(...outcome.watches.map(({ key }) => key));
           client.complete(completed, outcome);

@@ -5,7 +5,7 @@ import { changesShard } from '../../../store/commands/shards.ts';
 import { userCommands } from '../../../store/commands/users.ts';
 import { FORMAT_OF_ALL } from '../../../store/entry-format.ts';
 import type { EntryWaits } from '../blocking/entry-waits.ts';
-import type { NotRun } from '../outcome.ts';
+import type { Outcome } from '../outcome.ts';
 import { type Request, sizeOf } from '../request.ts';
 import type { LockChanges } from '../slot-locks.ts';
 import type { Upkeep } from './upkeep.ts';
@@ -21,7 +21,7 @@ export class Batch {
   /** Monotonic time at which the batch was proposed, or its ReadIndex round was requested. */
   sentAt = 0;
   /** Requests that must not run, with their outcomes. */
-  notRun: Map<Request, NotRun> | null = null;
+  skipped: Map<Request, Outcome> | null = null;
   /** Set when Raft has rejected the batch. Its clients get their errors after earlier batches complete. */
   rejection: Rejection | null = null;
 
@@ -36,8 +36,12 @@ export class Batch {
     return this.requests.splice(0);
   }
 
+  skip(request: Request, outcome: Outcome): void {
+    (this.skipped ??= new Map()).set(request, outcome);
+  }
+
   skips(request: Request): boolean {
-    return this.notRun?.has(request) === true;
+    return this.skipped?.has(request) === true;
   }
 }
 

@@ -64,7 +64,7 @@ export class Lingering {
    * includes the wait, so it must not be able to end the lease.
    */
   #canWait({ client, args }: CommandRequest): boolean {
-    if (client.order?.isForwarded === true) return false;
+    if (client.group?.isForwarded === true) return false;
     const { leases } = this.#store;
     const lease = leases.live(Number(args[2]));
     return lease !== undefined && leases.remaining(lease) > TICK_MS_MAX;

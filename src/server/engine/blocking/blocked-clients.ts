@@ -455,7 +455,7 @@ class WaitQueues {
 /** A blocked client. Submits retries on behalf of the client, and forwards their reply. */
 export class Waiter extends ClientWrapper implements Waits {
   readonly flowControl = null;
-  readonly order = null;
+  readonly group = null;
   readonly again = true;
   inEntry: readonly string[] | undefined;
   /** Arrival sequence number: higher for later clients. */

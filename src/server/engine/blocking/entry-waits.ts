@@ -5,7 +5,7 @@ import type { StateMachine } from '../../../store/state-machine.ts';
 import type { Activity } from '../../activity/activity.ts';
 import { visitFeeds } from './feeds.ts';
 import { type Outcome, REPLIED } from '../outcome.ts';
-import type { CommandRequest, Request } from '../request.ts';
+import { type CommandRequest, reportOutcome, type Request } from '../request.ts';
 
 export class EntryWaits {
   readonly #store: StateMachine;
@@ -60,8 +60,8 @@ export class EntryWaits {
     // Version -1 forces a recheck of the keys: a stream may have lost its group meanwhile.
     for (const [request, wait] of this.#waiting) {
       const seen = wait.keys.map((key) => ({ key, version: -1 }));
-      request.client.complete(request, { kind: 'blocked', wait, seen });
+      reportOutcome(request, { kind: 'blocked', wait, seen });
     }
-    for (const request of this.#served) request.client.complete(request, REPLIED);
+    for (const request of this.#served) reportOutcome(request, REPLIED);
   }
 }

@@ -3,7 +3,8 @@
  * Senders take turns. Those whose next request is light wait apart from the others, so that a short HGETALL
  * or script does not queue behind hundreds of long ones.
  */
-import { type Request, senderOf, slowCallsOf } from '../request.ts';
+import { HeldRequests } from '../held-requests.ts';
+import { type Request, slowCallsOf } from '../request.ts';
 
 export type Weight = 'light' | 'heavy';
 
@@ -16,7 +17,7 @@ export function weightOf(steps: number): Weight {
 
 /** Whether the request has to wait for a slice. */
 export function needsSlice(request: Request): boolean {
-  return slowCallsOf(request) > 0 && request.client.flowControl?.willDefer(request) !== true;
+  return slowCallsOf(request) > 0 && request.client.group?.isCut !== true;
 }
 
 /** The slice that is being filled from a {@link Backlog}. */
@@ -28,17 +29,10 @@ export interface SliceIntake {
   add(request: Request): void;
 }
 
-/** The requests of one sender. Those before `next` have left. */
-interface SenderQueue {
-  readonly requests: Request[];
-  next: number;
-}
-
 export class Backlog {
   /** The number of requests. */
   size = 0;
-  /** In the order of their turns. */
-  readonly #queues: Record<Weight, Map<object, SenderQueue>> = { light: new Map(), heavy: new Map() };
+  readonly #queues: Record<Weight, HeldRequests> = { light: new HeldRequests(), heavy: new HeldRequests() };
 
   has(weight: Weight): boolean {
     return this.#queues[weight].size > 0;
@@ -46,21 +40,19 @@ export class Backlog {
 
   /** Whether an earlier request of the same sender is held. */
   precedes(request: Request): boolean {
-    return this.#queueOf(senderOf(request)) !== undefined;
+    return this.#queues.light.precedes(request) || this.#queues.heavy.precedes(request);
   }
 
   /** Holds the request if an earlier one of its sender is held. Returns whether it did. */
   append(request: Request): boolean {
-    const queue = this.#queueOf(senderOf(request));
-    if (queue === undefined) return false;
-    queue.requests.push(request);
+    if (!this.#queues.light.append(request) && !this.#queues.heavy.append(request)) return false;
     this.size++;
     return true;
   }
 
   /** Holds the first request of a sender. */
   hold(request: Request, weight: Weight): void {
-    this.#queues[weight].set(senderOf(request), { requests: [request], next: 0 });
+    this.#queues[weight].hold(request, null);
     this.size++;
   }
 
@@ -69,43 +61,28 @@ export class Backlog {
     const queues = this.#queues[weight];
     // The iterator also visits the senders that go back to the end.
     for (const [sender, queue] of queues) {
-      const { requests } = queue;
       let actual: Weight;
       // A sender that is alone keeps its turn.
       do {
-        const first = requests[queue.next] as Request;
+        const first = queue.first as Request;
         const isSlow = needsSlice(first);
         actual = isSlow ? intake.weigh(first) : weight;
         if (actual !== weight) break;
         if (isSlow && !intake.reserve(weight)) return;
         do {
           this.size--;
-          intake.add(requests[queue.next++] as Request);
-        } while (queue.next < requests.length && !needsSlice(requests[queue.next] as Request));
-        if (2 * queue.next < requests.length) continue;
-        requests.splice(0, queue.next);
-        queue.next = 0;
-      } while (queues.size === 1 && requests.length > 0);
+          intake.add(queue.shift());
+        } while (queue.first !== undefined && !needsSlice(queue.first));
+      } while (queues.size === 1 && queue.length > 0);
       queues.delete(sender);
-      if (requests.length > 0) this.#queues[actual].set(sender, queue);
+      if (queue.length > 0) this.#queues[actual].set(sender, queue);
     }
   }
 
-  /** Removes requests: all, or those that precede one of `rejected`. */
-  take(rejected?: readonly Request[]): Request[] {
-    if (this.size === 0) return [];
-    const { light, heavy } = this.#queues;
-    const taken = (rejected?.map(senderOf) ?? [...light.keys(), ...heavy.keys()]).flatMap((sender) => {
-      const queue = this.#queueOf(sender);
-      light.delete(sender);
-      heavy.delete(sender);
-      return queue?.requests.slice(queue.next) ?? [];
-    });
+  /** See {@link HeldRequests.take}. */
+  take(others?: readonly Request[]): Request[] {
+    const taken = [...this.#queues.light.take(others), ...this.#queues.heavy.take(others)];
     this.size -= taken.length;
     return taken;
-  }
-
-  #queueOf(sender: object): SenderQueue | undefined {
-    return this.#queues.light.get(sender) ?? this.#queues.heavy.get(sender);
   }
 }

@@ -3,7 +3,7 @@ import type { DataCommand } from '../../../store/command.ts';
 import { FOR_USER } from '../../../store/commands/on-behalf.ts';
 import { call } from '../../../store/testing/harness.ts';
 import { EngineNode } from '../../testing/engine-node.ts';
-import { RecordingClient, requestOf } from '../../testing/requests.ts';
+import { newGroup, RecordingClient, requestOf, started } from '../../testing/requests.ts';
 import { PENDING_BYTES_MAX } from '../admission.ts';
 import { HEAVY_STEPS } from './backlog.ts';
 import {
@@ -61,7 +61,7 @@ function costing(line: string, { ms, steps }: Cost, from: Client = client, label
 }
 
 function submit(lane: Lane, count: number, make: (at: number) => Request): void {
-  for (let at = 0; at < count; at++) node.requests.submit(lane, make(at));
+  for (let at = 0; at < count; at++) node.requests.submit(lane, started(make(at)));
 }
 
 /** Runs until a slow request has run, or nothing is left. Returns how many ran in that turn. */
@@ -131,11 +131,11 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
   });
 
   test('are not overtaken by later requests of their sender', () => {
-    const order = { isForwarded: true, isCut: false };
-    const sameRpc = (): Client => ({ ...NODE_CLIENT, reply: client.reply, order });
+    const group = newGroup(true);
+    const sameRpc = (): Client => ({ ...NODE_CLIENT, reply: client.reply, group });
     submit(lane, 3, () => costing(SLOW[lane], LONG, sameRpc()));
     slice();
-    node.requests.submit(lane, rejectedWith('LAST', requestOf(FAST, sameRpc())));
+    submit(lane, 1, () => rejectedWith('LAST', requestOf(FAST, sameRpc())));
     slices();
     expect(client.replies).toEqual([':0', ':0', ':0', '-LAST']);
   });
@@ -177,17 +177,21 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
     expect(other.replies).not.toContain('-BUSY');
   });
 
-  test('need no slice if their client is going to postpone them', () => {
-    client.flowControl = {
-      replyLimit: null,
-      isCongested: () => true,
-      defers: () => true,
-      willDefer: () => true,
-    };
-    submit(lane, 5, () => costing(SLOW[lane], LONG));
-    expect(node.requests.heldRequests).toBe(0);
+  test('need no slice once an earlier request of their group is handed back', () => {
+    client.flowControl = { replyLimit: null, isCongested: () => true };
+    client.group = newGroup();
+    submit(lane, 5, () => costing(READ, LONG));
     slice();
     expect([ran, client.notRun.length]).toEqual([[], 5]);
+    expect(node.store.appliedIndex).toBeLessThanOrEqual(3);
+  });
+
+  test('can be handed back while they wait for a slice', () => {
+    client.group = newGroup(true);
+    submit(lane, 5, () => costing(SLOW[lane], LONG));
+    slice();
+    node.requests.handBackHeld(client.group);
+    expect([ran.length, client.notRun.length, node.requests.pendingBytes]).toEqual([1, 4, 0]);
   });
 });
 

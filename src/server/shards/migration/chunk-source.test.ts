@@ -64,7 +64,7 @@ test.each([
       request.client.complete(request, REPLIED);
     };
     const engine = { events: new StoreEvents(store), now: () => 0, leading: true, successor: null, submit };
-    const router = new Router(engine, { submit() {} });
+    const router = new Router({ ...engine, store }, { submit() {} });
     const node = {
       store,
       engine,

@@ -4,6 +4,8 @@ import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import type { Outcome } from '../../engine/outcome.ts';
 import { outcomeUnknown } from '../../errors.ts';
+import type { FlowControl } from '../../engine/request.ts';
+import type { Receiver } from './relay.ts';
 
 /** What the buffers of one node share. */
 export interface ReplyBuffers {
@@ -16,7 +18,8 @@ export class ShardReply extends MeasuringEncoder {
   isRepeated = false;
 }
 
-export class BufferedReply {
+export class BufferedReply implements Receiver {
+  readonly flowControl: FlowControl | null;
   readonly limit: GatheredReplies | undefined;
   readonly #buffers: ReplyBuffers;
   #encoder: ShardReply | null = null;
@@ -24,10 +27,11 @@ export class BufferedReply {
   constructor(buffers: ReplyBuffers, limit?: GatheredReplies) {
     this.#buffers = buffers;
     this.limit = limit;
+    this.flowControl = limit === undefined ? null : { replyLimit: limit, isCongested: () => false };
   }
 
   /** Created when the reply arrives, so that its limit allows for the replies that have arrived before. */
-  get encoder(): ShardReply {
+  get reply(): ShardReply {
     if (this.#encoder !== null) return this.#encoder;
     let bytesMax = FORWARDED_REPLY_BYTES_MAX;
     if (this.limit !== undefined) {
@@ -40,8 +44,8 @@ export class BufferedReply {
 
   /** Called for a request that has run, or may have. Such requests neither watch nor block. */
   complete(outcome: Outcome): void {
-    if (outcome.kind === 'replied') this.encoder.isRepeated = outcome.repeated;
-    else this.encoder.error(outcomeUnknown());
+    if (outcome.kind === 'replied') this.reply.isRepeated = outcome.repeated;
+    else this.reply.error(outcomeUnknown());
   }
 
   /** Reports the complete reply to the limit, once. */

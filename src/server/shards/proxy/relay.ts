@@ -1,68 +1,41 @@
-/** Acts as the client for a batch of requests sent to one shard, and tracks which of them were not run. */
+/** Sends some of a client's requests as a group of their own, and passes their replies to a receiver. */
 import type { ReplyWriter } from '../../../store/reply.ts';
-import { NOT_LEADER, type Outcome } from '../../engine/outcome.ts';
-import {
-  type Client,
-  type FlowControl,
-  isBlocking,
-  isWrite,
-  type Request,
-  type RequestOrder,
-} from '../../engine/request.ts';
 import { ClientWrapper } from '../../engine/client-wrapper.ts';
-import type { ReplyLimit } from '../../reply-limit.ts';
-import type { ToLeader } from '../../routing/router.ts';
-import type { BufferedReply } from './buffered-reply.ts';
+import type { NotRun, Outcome } from '../../engine/outcome.ts';
+import type { FlowControl, Request, RequestGroup } from '../../engine/request.ts';
+import { Group } from '../../engine/request-group.ts';
+import type { GroupRoute } from '../../routing/router.ts';
 
-export interface Relayed {
-  /** Number of requests at the end of the batch that were not run and can be retried. */
-  readonly left: number;
-  /** Whether they were left because of backpressure, so that the client has to take them back. */
-  readonly isTakenBack: boolean;
+export interface Receiver {
+  readonly reply: ReplyWriter;
+  readonly flowControl: FlowControl | null;
+  /** Called in order, for each request that is not handed back. */
+  complete(outcome: Outcome): void;
 }
 
-export class Relay extends ClientWrapper implements FlowControl {
-  readonly flowControl: FlowControl = this;
-  readonly order: RequestOrder = { isForwarded: false, isCut: false };
-  readonly #buffer: BufferedReply | null;
-  readonly #target: ToLeader;
-  /** The client's flow control, if the replies go straight to the client. */
-  readonly #clientFlow: FlowControl | null;
-  readonly #done = Promise.withResolvers<Relayed>();
-  #requests: readonly Request[] = [];
-  /** How many of the requests have their final outcome, and how many after those were not run. */
-  #completed = 0;
-  #notRun = 0;
-  #isTakenBack = false;
-  /** The first request after the last write. Reads from there on may be deferred. */
-  #firstAfterWrites: Request | null = null;
-  #isPastWrites = false;
+export interface Relayed {
+  /** The number of requests at the end that were handed back, and can be retried. */
+  readonly left: number;
+  /** Whether they were left because of backpressure. */
+  readonly isPostponed: boolean;
+}
 
-  /** If `buffer` is not null, it gets the reply and the outcome instead of the client. */
-  constructor(client: Client, buffer: BufferedReply | null, target: ToLeader) {
-    super(client);
-    this.#buffer = buffer;
-    this.#target = target;
-    this.#clientFlow = buffer === null ? client.flowControl : null;
-  }
+export function relay(requests: readonly Request[], receiver: Receiver, route: GroupRoute): Promise<Relayed> {
+  return new Promise((resolve) => route.submit(new Relay(requests, receiver, resolve).group));
+}
 
-  /** Completes the requests, except for those that are left. */
-  run(requests: readonly Request[]): Promise<Relayed> {
-    this.#submit(requests);
-    return this.#done.promise;
-  }
+class Relay extends ClientWrapper {
+  readonly flowControl: FlowControl | null;
+  readonly group: RequestGroup = new Group<Request>(this);
+  readonly #receiver: Receiver;
+  readonly #end: (result: Relayed) => void;
 
-  #submit(requests: readonly Request[]): void {
-    this.#requests = requests;
-    this.#completed = this.#notRun = 0;
-    this.#isTakenBack = this.#isPastWrites = false;
-    this.#firstAfterWrites = null;
-    for (const request of requests) {
-      const wrapped = this.#wrap(request);
-      if (isWrite(request) || isBlocking(request)) this.#firstAfterWrites = null;
-      else this.#firstAfterWrites ??= wrapped;
-      this.#target.submit(wrapped);
-    }
+  constructor(requests: readonly Request[], receiver: Receiver, end: (result: Relayed) => void) {
+    super((requests[0] as Request).client);
+    this.#receiver = receiver;
+    this.#end = end;
+    this.flowControl = receiver.flowControl;
+    this.group.add(requests.map((request) => this.#wrap(request)));
   }
 
   #wrap(request: Request): Request {
@@ -72,59 +45,16 @@ export class Relay extends ClientWrapper implements FlowControl {
   }
 
   get reply(): ReplyWriter {
-    this.#rejectSkipped();
-    return this.#buffer?.encoder ?? this.client.reply;
+    this.group.rejectOvertaken();
+    return this.#receiver.reply;
   }
-
-  // --- Backpressure ----------------------------------------------------------------------------------------
-
-  get replyLimit(): ReplyLimit | null {
-    return this.#clientFlow?.replyLimit ?? this.#buffer?.limit ?? null;
-  }
-
-  isCongested(read: Request | null): boolean {
-    return this.#clientFlow?.isCongested(read) === true;
-  }
-
-  /** If this node's engine runs the batch, a read is deferred exactly as on a direct connection. */
-  defers(read: Request): boolean {
-    this.#isPastWrites ||= read === this.#firstAfterWrites;
-    return this.#isPastWrites && (this.#isTakenBack || this.isCongested(read));
-  }
-
-  willDefer(): boolean {
-    return this.#isTakenBack && this.#isPastWrites;
-  }
-
-  // --- Outcomes --------------------------------------------------------------------------------------------
 
   complete(_wrapped: Request, outcome: Outcome): void {
-    if (outcome.kind === 'notRun') {
-      this.#notRun++;
-      this.#isTakenBack ||= outcome.reason === 'backpressure';
-    } else {
-      this.#rejectSkipped();
-      this.#completeNext(outcome);
-    }
-    if (this.#completed + this.#notRun === this.#requests.length) this.#end();
+    this.#receiver.complete(outcome);
+    if (this.group.length === 0) this.#end({ left: 0, isPostponed: false });
   }
 
-  /** A later request has run, so retrying those that were not run would break the order. */
-  #rejectSkipped(): void {
-    for (; this.#notRun > 0; this.#notRun--) this.#completeNext(NOT_LEADER);
-  }
-
-  #completeNext(outcome: Outcome): void {
-    const request = this.#requests[this.#completed++] as Request;
-    if (this.#buffer === null) this.client.complete(request, outcome);
-    else this.#buffer.complete(outcome);
-  }
-
-  #end(): void {
-    const left = this.#requests.slice(this.#completed);
-    const isTakenBack = this.#isTakenBack && left.length > 0;
-    const canWait = this.#clientFlow !== null || this.#buffer?.limit?.isExceeded === true;
-    if (isTakenBack && (!canWait || left.some(isBlocking))) this.#submit(left);
-    else this.#done.resolve({ left: left.length, isTakenBack });
+  handBack({ length }: Request[], { reason }: NotRun): void {
+    this.#end({ left: length, isPostponed: reason === 'backpressure' });
   }
 }

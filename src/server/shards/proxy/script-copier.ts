@@ -14,6 +14,8 @@ import type { SlotOwners } from './slot-owners.ts';
 
 /** How long a check is valid. A shard may lose a script by eviction, or by SCRIPT FLUSH at another node. */
 const CHECK_VALID_MS = 1000;
+/** Scripts that exist nowhere are checked again with every batch. */
+const LATER_SCRIPTS_MAX = 64;
 const SHA1_CHARACTERS = 40;
 const NONE: readonly string[] = [];
 
@@ -63,10 +65,14 @@ export class ScriptCopier {
     return [...new Set(shas)].filter((sha) => !this.#checked.has(`${shard} ${sha}`));
   }
 
-  /** Copies the scripts that the shard is missing. Resolves to an error if the request must not be sent. */
-  async provide(request: Request, shard: string): Promise<string | null> {
+  /**
+   * Copies the scripts that the shard is missing. Resolves to an error if the request must not be sent. The
+   * scripts of the `later` requests are checked in the same round trip, so that those can share its batch.
+   */
+  async provide(request: Request, shard: string, later: readonly Request[] = []): Promise<string | null> {
     const wanted = this.unchecked(request, shard);
-    const present = await this.#presentIn(shard, wanted);
+    const all = new Set([...wanted, ...later.flatMap((each) => this.unchecked(each, shard))]);
+    const present = await this.#presentIn(shard, [...all].slice(0, wanted.length + LATER_SCRIPTS_MAX));
     if (present === null) return errorText(ERRORS.shardDown, { shard });
     for (const sha of present) this.#checked.add(`${shard} ${sha}`);
     const missing = wanted.filter((sha) => !present.has(sha));

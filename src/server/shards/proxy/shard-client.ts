@@ -11,7 +11,7 @@ import { replyTooLong } from '../../errors.ts';
 import { Deadlines, type SendRpc } from '../../routing/deadlines.ts';
 import { Forwarder } from '../../routing/follower.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
-import { routeInternal, type ToLeader } from '../../routing/router.ts';
+import { routeInternal, type GroupRoute } from '../../routing/router.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import type { Channel } from '../../transactions/participants.ts';
 import { encode } from '../../transactions/split-replies.ts';
@@ -20,7 +20,7 @@ import type { RemoteShard, RemoteShards } from '../map/remote-shards.ts';
 import { ShardError, type ShardNode } from '../node.ts';
 import type { Outages } from '../map/outages.ts';
 import { sendShardRpc } from '../rpc.ts';
-import { Relay, type Relayed } from './relay.ts';
+import { type Receiver, relay, type Relayed } from './relay.ts';
 import { type Scalars, scalarsOf } from './replies.ts';
 
 /** Bounds of the exponential backoff between retries. A change of the slot map ends the delay early. */
@@ -33,8 +33,8 @@ export class ShardClient {
   readonly #outages: Outages;
   readonly #forwarders = new WeakMap<RemoteShard, Forwarder>();
   /** The forwarders of the `priority` channel. This node's own shard is represented by the node. */
-  readonly #priority = new WeakMap<RemoteShard | ShardNode, ToLeader>();
-  readonly #dedicated = new Set<ToLeader>();
+  readonly #priority = new WeakMap<RemoteShard | ShardNode, GroupRoute>();
+  readonly #dedicated = new Set<GroupRoute>();
   readonly #buffers: ReplyBuffers = { latest: null };
   #stopped = false;
 
@@ -53,13 +53,13 @@ export class ShardClient {
 
   /**
    * Runs one client's requests in the shard that `shardOf` returns, which is the shard of the first request.
-   * Retries until at least one request gets a reply or is taken back. Otherwise no shard
-   * accepted them before the timeout, or before `shardOf` returned null. For `buffer`, see {@link Relay}.
+   * Retries until at least one request gets a reply or is postponed. Otherwise no shard
+   * accepted them before the timeout, or before `shardOf` returned null.
    */
   async run(
     requests: readonly Request[],
     shardOf: () => string | null,
-    buffer: BufferedReply | null = null,
+    receiver: Receiver,
   ): Promise<Relayed> {
     const since = this.#node.clock.monotonic();
     for (
@@ -69,19 +69,19 @@ export class ShardClient {
     ) {
       const shard = shardOf();
       if (shard === null) break;
-      const target = this.#targetOf(shard, tried.some(isWrite), 'shared');
+      const route = this.#routeTo(shard, tried.some(isWrite), 'shared');
       const client = requests[0]?.client;
-      if (target !== null && client !== undefined) {
-        const { left, isTakenBack } = await new Relay(client, buffer, target).run(tried);
-        if (left < tried.length || isTakenBack)
-          return { left: left + requests.length - tried.length, isTakenBack };
+      if (route !== null && client !== undefined) {
+        const { left, isPostponed } = await relay(tried, receiver, route);
+        if (left < tried.length || isPostponed)
+          return { left: left + requests.length - tried.length, isPostponed };
       }
       const next = shardOf();
       if (next === null || this.#stopped || !this.#outages.allowsRetry(next, since)) break;
       if (next === shard) await this.#remoteShards.changed.next(ms);
       client?.identity.wait?.check();
     }
-    return { left: requests.length, isTakenBack: false };
+    return { left: requests.length, isPostponed: false };
   }
 
   /**
@@ -91,7 +91,7 @@ export class ShardClient {
   async fetch(request: Request, shardOf: () => string, limit?: GatheredReplies): Promise<ShardReply | null> {
     const buffer = new BufferedReply(this.#buffers, limit);
     const { left } = await this.run([request], shardOf, buffer);
-    const encoder = left === 0 ? buffer.encoder : null;
+    const encoder = left === 0 ? buffer.reply : null;
     buffer.close();
     return encoder;
   }
@@ -113,14 +113,14 @@ export class ShardClient {
     channel: Channel,
     limit?: GatheredReplies,
   ): Promise<Uint8Array | null> {
-    const target = this.#targetOf(shard, isWrite(request), channel);
-    if (target === null) return null;
-    if (channel === 'dedicated') this.#dedicated.add(target);
+    const route = this.#routeTo(shard, isWrite(request), channel);
+    if (route === null) return null;
+    if (channel === 'dedicated') this.#dedicated.add(route);
     const buffer = new BufferedReply(this.#buffers, limit);
-    const { left } = await new Relay(request.client, buffer, target).run([request]);
-    this.#dedicated.delete(target);
+    const { left } = await relay([request], buffer, route);
+    this.#dedicated.delete(route);
     if (left > 0) return null;
-    const { encoder } = buffer;
+    const encoder = buffer.reply;
     buffer.close();
     if (!encoder.overflowed) return encoder.view();
     return encode((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
@@ -133,23 +133,22 @@ export class ShardClient {
   async versions(
     shard: string,
     groups: readonly { readonly database: number; readonly keys: readonly string[] }[],
-    { identity }: Client = NODE_CLIENT,
+    client: Client = NODE_CLIENT,
   ): Promise<(readonly Watch[])[] | string | null> {
     if (groups.length === 0) return [];
-    const target = this.#targetOf(shard, false, 'shared');
-    if (target === null) return null;
+    const route = this.#routeTo(shard, false, 'shared');
+    if (route === null) return null;
     const found: (readonly Watch[])[] = [];
     let error: string | null = null;
-    const client: Client = {
-      ...NODE_CLIENT,
-      identity,
+    const receiver: Receiver = {
+      flowControl: null,
       reply: { ...noReply, error: (text) => void (error = text) },
-      complete(_request, outcome) {
+      complete(outcome) {
         if (outcome.kind === 'watched') found.push(outcome.watches);
       },
     };
     const requests = groups.map((group): Request => ({ kind: 'watch', client, ...group }));
-    await new Relay(client, null, target).run(requests);
+    await relay(requests, receiver, route);
     return found.length === groups.length ? found : error;
   }
 
@@ -170,14 +169,14 @@ export class ShardClient {
   }
 
   /** Returns null if the shard is down. */
-  #targetOf(name: string, writes: boolean, channel: Channel): ToLeader | null {
+  #routeTo(name: string, writes: boolean, channel: Channel): GroupRoute | null {
     const { engine, router } = this.#node;
     const remoteShard = this.#remoteShards.get(name);
     if (this.#stopped || this.#outages.isDown(name)) return null;
     if (remoteShard === undefined) {
-      const route = routeInternal(engine, writes);
-      if (route !== 'leader' || channel === 'shared')
-        return { submit: (request) => router.submit(route, request) };
+      const own = routeInternal(engine, writes);
+      if (own !== 'leader' || channel === 'shared')
+        return { submit: (group) => router.submitGroup(own, group) };
     } else if (channel === 'shared') return this.#forwarderOf(remoteShard);
     const known = channel === 'priority' ? this.#priority.get(remoteShard ?? this.#node) : undefined;
     if (known !== undefined) return known;
@@ -202,27 +201,19 @@ export class ShardClient {
       return (await sendShardRpc(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes;
     };
     const forwarder = new Forwarder({
-      self: asNodeId('this node'),
       clock: node.clock,
-      engine: {
-        leading: false,
-        successor: null,
-        submit() {},
-        leaderAddress: () => {
+      target: {
+        leader: () => {
           const url = this.#remoteShards.leaderOf(name)?.url;
           // Reporting no leader makes the forwarder stop waiting for a reply.
-          return url === undefined || this.#outages.isDownPastTimeout(name) ? null : { id: asNodeId(url) };
+          return url === undefined || this.#outages.isDownPastTimeout(name) ? null : asNodeId(url);
         },
-        store: {
-          get format() {
-            // The shards are finalized one by one. Every release that has shards decodes format 8.
-            const known = Math.max(FORMAT_OF.crossShardTransactions, remoteShard.view?.clusterVersion ?? 0);
-            return Math.min(node.store.format, known);
-          },
-          get appliedIndex() {
-            return node.store.shard.state?.commonVersion ?? 0;
-          },
+        format() {
+          // The shards are finalized one by one. Every release that has shards decodes format 8.
+          const known = Math.max(FORMAT_OF.crossShardTransactions, remoteShard.view?.clusterVersion ?? 0);
+          return Math.min(node.store.format, known);
         },
+        appliedIndex: () => node.store.shard.state?.commonVersion ?? 0,
       },
       ask,
       deadlines: new Deadlines(node.clock, ask, () => node.interruptions?.paused()),

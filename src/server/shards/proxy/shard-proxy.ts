@@ -4,12 +4,14 @@
  *
  * A client's requests take effect in order. Consecutive requests for one shard are sent as a batch, and the
  * next shard's batch is sent once they have their replies. Reads that keep changing shards are combined
- * instead; see `pipelines.ts`. A request with slots in several shards runs alone: see `../transactions/`.
+ * instead; see `combined-reads.ts`. A request with slots in several shards runs alone: see
+ * `../transactions/`.
  *
- * A client that does not read its replies takes the rest of its queue back, and resubmits it later.
+ * If a client does not read its replies, the rest of its group is handed back.
  */
 import { ByteReader } from '../../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../../store/encoding/encoded-reply.ts';
+import type { ReplyWriter } from '../../../store/reply.ts';
 import { isKeylessLeaseCommand } from '../../../store/scope.ts';
 import {
   CROSS_SLOT,
@@ -28,7 +30,13 @@ import {
   replied,
   replyWithError,
 } from '../../engine/outcome.ts';
-import { type Client, isBlocking, type Request } from '../../engine/request.ts';
+import {
+  type Client,
+  type FlowControl,
+  isBlocking,
+  type Request,
+  type RequestGroup,
+} from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';
 import { SHORT_REPLY_BYTES } from '../../reply-limit.ts';
 import { allShardsRejection, withPatternSlots } from '../../transactions/patterns.ts';
@@ -37,7 +45,8 @@ import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from '../map/remote-shards.ts';
 import { type ShardNode, sleep } from '../node.ts';
 import type { Outages } from '../map/outages.ts';
-import { type Group, GROUP_REPLY_BYTES_MAX, groupOf } from './pipelines.ts';
+import { COMBINED_REPLY_BYTES_MAX, type CombinedRead, combinedReadOf } from './combined-reads.ts';
+import type { Receiver } from './relay.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
@@ -46,14 +55,34 @@ import { keySlot } from '../../../store/slots/slot.ts';
 
 const footprint = new Footprint();
 
-interface ClientQueue {
-  readonly requests: Request[];
+/** A group that the proxy works on. It receives the replies of the shards. */
+class ServedGroup implements Receiver {
+  readonly group: RequestGroup;
+  readonly client: Client;
+  readonly flowControl: FlowControl | null;
   /** Whether the client treats the cluster as a single server. */
   readonly isProxied: boolean;
-  /** The number of requests that must complete before any are combined again. */
-  serial: number;
-  /** Whether a shard has applied backpressure to the last batch. */
-  isTakenBack: boolean;
+  completed = 0;
+  /** Reads are not combined until this many requests are completed. */
+  combinesFrom = 0;
+  /** Whether a shard has postponed a request. */
+  isPostponed = false;
+
+  constructor(group: RequestGroup, isProxied: boolean) {
+    this.group = group;
+    this.client = group.at(0).client;
+    this.flowControl = this.client.flowControl;
+    this.isProxied = isProxied;
+  }
+
+  get reply(): ReplyWriter {
+    return this.client.reply;
+  }
+
+  complete(outcome: Outcome): void {
+    this.completed++;
+    this.group.complete(outcome);
+  }
 }
 
 export interface ShardProxyParts {
@@ -68,36 +97,35 @@ export interface ShardProxyParts {
 export class ShardProxy {
   readonly #node: ShardNode;
   readonly #parts: ShardProxyParts;
-  readonly #queues = new Map<Client, ClientQueue>();
+  readonly #groups = new Set<RequestGroup>();
 
   constructor(node: ShardNode, parts: ShardProxyParts) {
     this.#node = node;
     this.#parts = parts;
   }
 
-  /** Queues a request. The reply is always delivered asynchronously, never during this call. */
-  submit(received: Request, isProxied: boolean): void {
-    const request = isProxied ? withPatternSlots(received, this.#node.store.format) : received;
-    const { client } = request;
-    const known = this.#queues.get(client);
-    if (known !== undefined) return void known.requests.push(request);
-    const queue = { requests: [request], isProxied, serial: 0, isTakenBack: false };
-    this.#queues.set(client, queue);
-    this.#serve(client, queue).catch(this.#node.onFatal);
+  /** See `GroupRoute.submit`. */
+  submit(group: RequestGroup, isProxied: boolean): void {
+    if (this.#groups.has(group)) return;
+    this.#groups.add(group);
+    this.#serve(new ServedGroup(group, isProxied)).catch(this.#node.onFatal);
   }
 
-  async #serve(client: Client, queue: ClientQueue): Promise<void> {
+  async #serve(served: ServedGroup): Promise<void> {
+    const { group, client, flowControl } = served;
     await sleep(this.#node, 0);
-    while (queue.requests.length > 0) {
-      const completed = await this.#next(client, queue);
-      if (queue.requests.length > 0) client.identity.wait?.check();
-      queue.serial -= completed;
-      const isCongested =
-        queue.isTakenBack || (completed > 0 && client.flowControl?.isCongested(null) === true);
-      queue.isTakenBack = false;
-      if (isCongested && !queue.requests.some(isBlocking)) complete(queue, Infinity, BACKPRESSURE);
+    while (group.length > 0) {
+      await this.#next(served);
+      if (group.length === 0) break;
+      client.identity.wait?.check();
+      if (flowControl !== null && (served.isPostponed || flowControl.isCongested(null)))
+        group.handBack(BACKPRESSURE);
     }
-    this.#queues.delete(client);
+    this.#groups.delete(group);
+  }
+
+  #requestAt({ group, isProxied }: ServedGroup, index: number): Request {
+    return isProxied ? withPatternSlots(group.at(index), this.#node.store.format) : group.at(index);
   }
 
   /** Returns null if the request has slots in several shards. */
@@ -130,39 +158,46 @@ export class ShardProxy {
     return [...new Set(keys.map((key) => this.#ownerOf(keySlot(key))))];
   }
 
-  /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */
-  async #next(client: Client, queue: ClientQueue): Promise<number> {
-    const { shardClient, fanOut, scripts } = this.#parts;
-    const { requests, isProxied } = queue;
-    const first = requests[0] as Request;
-    const fanOutHandler = first.kind === 'command' ? fanOut.of(first, isProxied) : undefined;
+  /** Runs the first requests of the group. */
+  async #next(served: ServedGroup): Promise<void> {
+    const { isProxied } = served;
+    const first = this.#requestAt(served, 0);
     if (first.kind === 'text') {
-      first.write(client.reply);
-      return complete(queue, 1, REPLIED);
+      first.write(served.reply);
+      return served.complete(REPLIED);
     }
-    if (fanOutHandler !== undefined && first.kind === 'command')
-      return complete(queue, 1, await fanOutHandler(first));
-    const group = this.#groupOf(queue);
-    if (group !== null) return this.#runGroup(client, queue, group);
+    const fanOut = first.kind === 'command' ? this.#parts.fanOut.of(first, isProxied)?.(first) : undefined;
+    if (fanOut !== undefined) return served.complete(await fanOut);
+    const combined = this.#combinedReadOf(served);
+    if (combined !== null) return this.#runCombined(served, combined);
     const shard = this.#shardOf(first);
-    if (shard === null) return complete(queue, 1, await this.#runAcrossShards(first, isProxied));
+    if (shard === null) return served.complete(await this.#runAcrossShards(first, isProxied));
+    const error = this.#rejection(first, isProxied);
+    if (error !== null) return served.complete(replyWithError(served.reply, error));
+    return this.#runInShard(served, first, shard);
+  }
+
+  /** Runs the first request, and those that follow it to the same shard. */
+  async #runInShard(served: ServedGroup, first: Request, shard: string): Promise<void> {
+    const { shardClient, scripts } = this.#parts;
     const needsScripts = (request: Request): boolean =>
-      isProxied && scripts.unchecked(request, shard).length > 0;
-    const error =
-      this.#rejection(first, isProxied) ?? (needsScripts(first) ? await scripts.provide(first, shard) : null);
-    if (error !== null) return complete(queue, 1, replyWithError(client.reply, error));
-    const together = this.#prefix(
-      queue,
-      (request, at) =>
-        at === 0 ||
-        (this.#shardOf(request) === shard && !needsScripts(request) && !this.#rejection(request, isProxied)),
+      served.isProxied && scripts.unchecked(request, shard).length > 0;
+    const later = this.#requestsFrom(served, 1, (request) => this.#shardOf(request) === shard);
+    if (needsScripts(first) || later.some(needsScripts)) {
+      const error = await scripts.provide(first, shard, later);
+      if (error !== null) return served.complete(replyWithError(served.reply, error));
+      const end = later.findIndex(needsScripts);
+      if (end !== -1) later.length = end;
+    }
+    const { left, isPostponed } = await shardClient.run(
+      [first, ...later],
+      () => this.#shardOf(first),
+      served,
     );
-    const { left, isTakenBack } = await shardClient.run(together, () => this.#shardOf(first));
-    queue.isTakenBack = isTakenBack;
-    if (left < together.length || isTakenBack) return requests.splice(0, together.length - left).length;
-    // A migration has divided the slots of the first request among several shards.
-    if (this.#shardOf(first) === null) return 0;
-    return complete(queue, left, NOT_LEADER);
+    served.isPostponed = isPostponed;
+    // A migration may have divided the slots of the first request among several shards.
+    if (left <= later.length || isPostponed || this.#shardOf(first) === null) return;
+    for (let count = 0; count < left; count++) served.complete(NOT_LEADER);
   }
 
   /** Runs a request with slots in several shards, and writes its reply. */
@@ -193,46 +228,33 @@ export class ShardProxy {
     return allShardsRejection(request);
   }
 
-  /** Returns the longest prefix of the queue whose requests each go to one shard and satisfy `belongs`. */
-  #prefix(
-    { requests, isProxied }: ClientQueue,
-    belongs: (request: Request, at: number) => boolean,
-  ): Request[] {
-    const end = requests.findIndex(
-      (request, at) =>
-        request.kind === 'text' ||
-        (request.kind === 'command' && this.#parts.fanOut.of(request, isProxied) !== undefined) ||
-        !belongs(request, at),
-    );
-    return requests.slice(0, end === -1 ? undefined : end);
-  }
-
-  #groupOf({ requests, isProxied, serial }: ClientQueue): Group | null {
-    const { shard } = this.#node.store;
-    if (serial > 0 || !isProxied || !shard.hasOthers) return null;
-    return groupOf(requests, this.#ownerOf);
-  }
-
-  /** Runs the group at the head of the client's queue. If that fails, its requests run one after another. */
-  async #runGroup(client: Client, queue: ClientQueue, { plan, requests }: Group): Promise<number> {
-    const replies = await this.#parts.transactions.tryRead(plan, client, GROUP_REPLY_BYTES_MAX);
-    if (replies === null) {
-      queue.serial = requests.length;
-      return 0;
+  /** Returns the consecutive requests from an index on that need one shard at most, and satisfy `belongs`. */
+  #requestsFrom(served: ServedGroup, index: number, belongs: (request: Request) => boolean): Request[] {
+    const { group, isProxied } = served;
+    const requests: Request[] = [];
+    for (let at = index; at < group.length; at++) {
+      const request = this.#requestAt(served, at);
+      if (request.kind === 'command' && this.#parts.fanOut.of(request, isProxied) !== undefined) break;
+      if (request.kind === 'text' || this.#rejection(request, isProxied) !== null || !belongs(request)) break;
+      requests.push(request);
     }
-    const reader = new ByteReader(replies);
-    for (const request of queue.requests.splice(0, requests.length)) {
-      writeEncodedReply(reader, client.reply);
+    return requests;
+  }
+
+  #combinedReadOf({ group, isProxied, completed, combinesFrom }: ServedGroup): CombinedRead | null {
+    if (completed < combinesFrom || !isProxied || !this.#node.store.shard.hasOthers) return null;
+    return combinedReadOf(group, this.#ownerOf);
+  }
+
+  /** If the combined read fails, its requests run one after another. */
+  async #runCombined(served: ServedGroup, { plan, length }: CombinedRead): Promise<void> {
+    const replies = await this.#parts.transactions.tryRead(plan, served.client, COMBINED_REPLY_BYTES_MAX);
+    served.combinesFrom = served.completed + length;
+    if (replies === null) return;
+    for (const reader = new ByteReader(replies); served.completed < served.combinesFrom; ) {
+      writeEncodedReply(reader, served.reply);
       const countsAll = reader.remaining === 0 && replies.length >= SHORT_REPLY_BYTES;
-      client.complete(request, replied(false, countsAll ? replies.length : 0));
+      served.complete(replied(false, countsAll ? replies.length : 0));
     }
-    return requests.length;
   }
-}
-
-/** Removes up to `count` requests from the head of the queue, and completes them. Returns their number. */
-function complete(queue: ClientQueue, count: number, outcome: Outcome): number {
-  const requests = queue.requests.splice(0, count);
-  for (const request of requests) request.client.complete(request, outcome);
-  return requests.length;
 }

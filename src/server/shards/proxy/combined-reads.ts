@@ -8,7 +8,7 @@
  */
 import { mayBeSlow } from '../../../store/estimate.ts';
 import { hasPrecondition } from '../../access/permission.ts';
-import { type CommandRequest, type Request, sizeOf } from '../../engine/request.ts';
+import { type CommandRequest, type RequestGroup, sizeOf } from '../../engine/request.ts';
 import type { Piece, Plan } from '../../transactions/plan.ts';
 import { isVersionedCall } from '../../transactions/planner.ts';
 import { mayWait } from '../../../store/command.ts';
@@ -17,26 +17,27 @@ import { Footprint, footprintOf } from '../../../store/slots/footprint.ts';
 const footprint = new Footprint();
 
 /** If a shard's replies are longer, they are not fetched, and the commands run shard by shard. */
-export const GROUP_REPLY_BYTES_MAX: number = 1024 * 1024;
+export const COMBINED_REPLY_BYTES_MAX: number = 1024 * 1024;
 /** Limits the reads that are repeated in that case. */
 const READS_MAX = 64;
 const BYTES_MAX = 1024 * 1024;
-/** A group is worthwhile only if it replaces more batches than these, which take about as long. */
-const BATCHES_PER_GROUP = 2;
+/** Combining is worthwhile only if it replaces more batches than these, which take about as long. */
+const BATCHES_MIN = 2;
 
-export interface Group {
+export interface CombinedRead {
   /** Its reply is the replies of the commands, one after another. */
   readonly plan: Plan;
-  readonly requests: readonly Request[];
+  /** The number of commands. */
+  readonly length: number;
 }
 
-/** Returns the requests at the head of the queue that are worth combining, or null. */
-export function groupOf(queue: readonly Request[], ownerOf: (slot: number) => string): Group | null {
-  if (queue.length <= BATCHES_PER_GROUP) return null;
-  const pieces = piecesOf(queue);
+/** Returns the requests at the head of the group that are worth combining, or null. */
+export function combinedReadOf(group: RequestGroup, ownerOf: (slot: number) => string): CombinedRead | null {
+  if (group.length <= BATCHES_MIN) return null;
+  const pieces = piecesOf(group);
   const shards = pieces.map(({ slot }) => ownerOf(slot));
   const batches = shards.filter((shard, at) => shard !== shards[at - 1]).length;
-  if (batches <= BATCHES_PER_GROUP) return null;
+  if (batches <= BATCHES_MIN) return null;
   const plan: Plan = {
     slots: [...new Set(pieces.map(({ slot }) => slot))],
     watches: [],
@@ -45,14 +46,15 @@ export function groupOf(queue: readonly Request[], ownerOf: (slot: number) => st
       return { reply: Buffer.concat(yield pieces), applies: false };
     },
   };
-  return { plan, requests: queue.slice(0, pieces.length) };
+  return { plan, length: pieces.length };
 }
 
-/** Returns the longest prefix of the queue that can run as one read. */
-function piecesOf(queue: readonly Request[]): Piece[] {
+/** Returns the longest prefix of the group that can run as one read. */
+function piecesOf(group: RequestGroup): Piece[] {
   const pieces: Piece[] = [];
   let bytes = 0;
-  for (const request of queue) {
+  for (let at = 0; at < group.length; at++) {
+    const request = group.at(at);
     if (request.kind !== 'command' || !isVersionedCall(request) || !isCombinable(request)) break;
     const { command, args, database = 0 } = request;
     const { slot } = footprintOf(request, footprint);
@@ -64,7 +66,7 @@ function piecesOf(queue: readonly Request[]): Piece[] {
 
 /**
  * Whether the command has the same effect in a transaction as on its own, and none on the other commands. A
- * group runs without a break, so it must hold no slow command.
+ * combined read runs without a break, so it must hold no slow command.
  */
 function isCombinable(request: CommandRequest): boolean {
   const { command, args, once, waits } = request;

@@ -1,0 +1,49 @@
+/**
+ * Numbers the replies of a connection, and holds those that are known before their turn, such as `+QUEUED`.
+ */
+import type { ReplyWriter } from '../../store/reply.ts';
+
+export type KnownReply = (reply: ReplyWriter) => void;
+
+export class ReplyOrder {
+  /** The positions of the first reply that is not written, and of the reply to the next request. */
+  #first = 0;
+  #end = 0;
+  #known: Map<number, KnownReply> | null = null;
+
+  /** The number of replies that are not written. */
+  get length(): number {
+    return this.#end - this.#first;
+  }
+
+  /** Returns the position of a new reply. */
+  add(): number {
+    if (this.length === 0) this.#first = this.#end = 0;
+    return this.#end++;
+  }
+
+  set(position: number, reply: KnownReply): void {
+    (this.#known ??= new Map()).set(position, reply);
+  }
+
+  /** Returns the positions of the first `count` replies that are not known. */
+  unknownPositions(count: number): number[] {
+    const positions: number[] = [];
+    for (let position = this.#first; positions.length < count; position++)
+      if (this.#known?.has(position) !== true) positions.push(position);
+    return positions;
+  }
+
+  /** Call when the first reply has been written. */
+  advance(): void {
+    this.#first++;
+  }
+
+  /** Removes the first reply and returns it, if it is known. */
+  takeKnown(): KnownReply | undefined {
+    const reply = this.#known?.get(this.#first);
+    if (reply !== undefined) this.#known?.delete(this.#first++);
+    if (this.length === 0) this.#known = null;
+    return reply;
+  }
+}

@@ -1,0 +1,227 @@
+/**
+ * A group of requests at a forwarder: which of them go into an RPC, and what their outcomes mean for the
+ * rest.
+ */
+import { FORMAT_OF } from '../../store/entry-format.ts';
+import {
+  BACKPRESSURE,
+  CANCELLED,
+  NOT_LEADER,
+  type Outcome,
+  REPLIED,
+  replyWithError,
+  writeCopiedReply,
+  WRONG_SHARD,
+} from '../engine/outcome.ts';
+import {
+  isCancelled,
+  isWrite,
+  permitted,
+  type Request,
+  type RequestGroup,
+  sizeOf,
+  slowCallsOf,
+  unlessAbandoned,
+} from '../engine/request.ts';
+import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
+import { replyTooLong } from '../errors.ts';
+import { type ForwardableRequest, type ForwardedOutcome, leaderChecksPermissions } from './codec.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from './leader.ts';
+
+const RPC_REQUESTS_MAX = 4_096;
+/**
+ * A leader before `FORMAT_OF.leaderSplitsGroups` runs everything up to the last write of an RPC, and all slow
+ * calls. So a group with a write may have only a few reads, and the RPC only a few slow calls.
+ */
+export const OLD_LEADER_MAX = { reads: 8, slowCalls: 32 } as const;
+
+/** The RPC that is being filled. */
+export interface RpcContents {
+  readonly format: number;
+  length: number;
+  bytes: number;
+  slowCalls: number;
+}
+
+interface QueuedRequest {
+  /** Null once a blocking command is cancelled. */
+  request: Request | null;
+  readonly bytes: number;
+  readonly slowCalls: number;
+  /** In ms of the monotonic clock. */
+  readonly queuedAt: number;
+}
+
+export class QueuedGroup {
+  readonly group: RequestGroup;
+  /** Groups with lower numbers are sent first. */
+  turn = 0;
+  /** How many RPCs in a row have ended without a turn for this group. */
+  postponements = 0;
+  /** Whether the requests in the RPC include a write. */
+  hasSentWrites = false;
+  #slowCalls = 0;
+  readonly #queued: QueuedRequest[] = [];
+  /** How many of the requests are in an RPC. */
+  #sent = 0;
+  readonly #pending: { bytes: number };
+
+  /** `pending`: counts the requests of all groups. */
+  constructor(group: RequestGroup, pending: { bytes: number }) {
+    this.group = group;
+    this.#pending = pending;
+  }
+
+  get length(): number {
+    return this.#queued.length;
+  }
+
+  get isSent(): boolean {
+    return this.#sent > 0;
+  }
+
+  get mayBeSlow(): boolean {
+    return this.#slowCalls > 0;
+  }
+
+  push(request: Request, queuedAt: number): void {
+    const [bytes, slowCalls] = [sizeOf(request), slowCallsOf(request)];
+    this.#queued.push({ request, bytes, slowCalls, queuedAt });
+    this.#pending.bytes += bytes;
+    this.#slowCalls += slowCalls;
+  }
+
+  /** Chooses as many requests as fit. An empty RPC takes at least one. */
+  fill(rpc: RpcContents): void {
+    const isOldLeader = rpc.format < FORMAT_OF.leaderSplitsGroups;
+    const end = isOldLeader ? this.#lengthForOldLeader : this.length;
+    const slowCallsMax = isOldLeader ? OLD_LEADER_MAX.slowCalls : Infinity;
+    this.hasSentWrites = false;
+    for (; this.#sent < end && rpc.length < RPC_REQUESTS_MAX; this.#sent++) {
+      const queued = this.#queued[this.#sent] as QueuedRequest;
+      const fits =
+        rpc.bytes + queued.bytes <= BATCH_BYTES_MAX && rpc.slowCalls + queued.slowCalls <= slowCallsMax;
+      if (!fits && rpc.length > 0) return;
+      rpc.length++;
+      rpc.bytes += queued.bytes;
+      rpc.slowCalls += queued.slowCalls;
+      const request = (queued.request &&= checked(queued.request, rpc.format));
+      this.hasSentWrites ||= request !== null && isWrite(request);
+    }
+  }
+
+  /** Appends the requests that {@link fill} has chosen, except those that need no leader. */
+  addSentTo(requests: ForwardableRequest[]): void {
+    for (let at = 0; at < this.#sent; at++) {
+      const { request } = this.#queued[at] as QueuedRequest;
+      if (isForwardable(request)) requests.push(request);
+    }
+  }
+
+  get #lengthForOldLeader(): number {
+    let [reads, hasWrite] = [0, false];
+    const end = this.#queued.findIndex(({ request }) => {
+      const writes = request !== null && isWrite(request);
+      if (writes !== hasWrite && reads >= OLD_LEADER_MAX.reads) return true;
+      if (writes) hasWrite = true;
+      else reads++;
+      return false;
+    });
+    return end === -1 ? this.length : end;
+  }
+
+  /**
+   * Completes the requests that have run, and hands back the rest if its owner has to act first. Returns
+   * false if the leader has not accepted the rest. `outcomes`: those of the RPC, from this group's on.
+   */
+  settle(outcomes: Iterator<ForwardedOutcome, undefined>): boolean {
+    const { flowControl } = this.group.at(0).client;
+    const own: (ForwardedOutcome | undefined)[] = [];
+    // A request that has not run can be retried only if no later one has.
+    let end = this.#sent;
+    for (let at = 0; at < this.#sent; at++) {
+      const outcome = isForwardable(this.#queued[at]?.request ?? null) ? outcomes.next().value : undefined;
+      own.push(outcome);
+      if (outcome !== undefined) end = outcome.kind === 'notRun' ? Math.min(end, at) : this.#sent;
+    }
+    this.#sent = 0;
+    this.#complete(end, own);
+    const next = own[end];
+    const { reason = null, withheldBytes = 0 } = next?.kind === 'notRun' ? next : {};
+    const isPostponed = reason === 'backpressure';
+    if (end > 0) this.postponements = 0;
+    else if (isPostponed) this.postponements++;
+    if (withheldBytes > 0) flowControl?.replyLimit?.withheld(withheldBytes);
+    if (reason === 'wrongShard') this.takeBack().handBack(WRONG_SHARD);
+    else if (this.length > 0 && flowControl !== null) {
+      const hasUnreadReplies = end > 0 && (isPostponed || flowControl.isCongested(null));
+      if (hasUnreadReplies || withheldBytes > 0) this.takeBack().handBack(BACKPRESSURE);
+    }
+    return reason !== 'notLeader';
+  }
+
+  /** Gives up the requests that were queued until `time`, because no leader has accepted them. */
+  expire(time: number): void {
+    const end = this.#queued.findIndex(({ queuedAt }) => queuedAt > time);
+    if (end !== -1) return this.#complete(end, []);
+    const first = this.#queued.findIndex(({ request }) => isForwardable(request));
+    this.#complete(first === -1 ? this.length : first, []);
+    this.takeBack().handBack(NOT_LEADER);
+  }
+
+  /** Empties this queue. Returns the group, in which no request is in progress. */
+  takeBack(): RequestGroup {
+    this.group.putBack(this.#remove(this.length).length);
+    return this.group;
+  }
+
+  #complete(count: number, outcomes: readonly (ForwardedOutcome | undefined)[]): void {
+    let at = 0;
+    for (const { request } of this.#remove(count)) this.group.complete(deliver(request, outcomes[at++]));
+  }
+
+  #remove(count: number): QueuedRequest[] {
+    const removed = this.#queued.splice(0, count);
+    for (const { bytes, slowCalls } of removed) {
+      this.#pending.bytes -= bytes;
+      this.#slowCalls -= slowCalls;
+    }
+    return removed;
+  }
+}
+
+function isForwardable(request: Request | null): request is ForwardableRequest {
+  return request !== null && request.kind !== 'text';
+}
+
+/** Call just before a request is sent. Returns the request, its rejection, or null if it is cancelled. */
+function checked(request: Request, format: number): Request | null {
+  if (isCancelled(request)) return null;
+  const wanted = unlessAbandoned(request, 'forward');
+  return leaderChecksPermissions(format) ? wanted : permitted(wanted);
+}
+
+/** Writes the reply to a request, if it has one, and returns the outcome for its client. */
+function deliver(request: Request | null, outcome: ForwardedOutcome = NOT_LEADER): Outcome {
+  if (request === null) return CANCELLED;
+  const { client } = request;
+  if (request.kind === 'text') {
+    request.write(client.reply);
+    return REPLIED;
+  }
+  switch (outcome.kind) {
+    case 'reply':
+      return writeCopiedReply(client.reply, outcome.reply, outcome.repeated);
+    case 'tooLong':
+      if (outcome.bytes !== undefined) client.flowControl?.replyLimit?.tooLong(outcome.bytes);
+      return replyWithError(client.reply, replyTooLong(FORWARDED_REPLY_BYTES_MAX));
+    case 'watched':
+      client.reply.ok();
+      return outcome;
+    case 'notRun':
+      return NOT_LEADER;
+    case 'unknown':
+    case 'blocked':
+      return outcome;
+  }
+}

@@ -1,0 +1,32 @@
+import type { NodeId } from '../../raft/types.ts';
+import { type LocalEngine, routeInternal } from './router.ts';
+
+/** The shard to whose leader a forwarder sends requests. */
+export interface Target {
+  /** Null unless another node is known to lead the shard. */
+  leader(): NodeId | null;
+  /** The cluster version that requests are encoded for. */
+  format(): number;
+  /** See `Sender` in `codec.ts`. */
+  appliedIndex(): number;
+  /** See `Engine.versionRises`. */
+  versionRises?(): boolean;
+  /** Returns this node's engine if that accepts the shard's writes. */
+  localEngine?(): LocalEngine | null;
+}
+
+export function ownShard(
+  self: NodeId,
+  engine: LocalEngine & { readonly versionRises?: boolean; leaderAddress(): { readonly id: NodeId } | null },
+): Target {
+  return {
+    leader() {
+      const leader = engine.leaderAddress()?.id ?? null;
+      return leader === self ? null : leader;
+    },
+    format: () => engine.store.format,
+    appliedIndex: () => engine.store.appliedIndex,
+    versionRises: () => engine.versionRises === true,
+    localEngine: () => (routeInternal(engine, true) === 'log' ? engine : null),
+  };
+}

@@ -1,0 +1,56 @@
+/**
+ * Predicts the size of a reply from the applied data, to decide how many requests of a client may run
+ * together. The estimate of a command's time cannot serve: it is zero for a GET of any size.
+ */
+import { type Call, keysOf, mayWait } from './command.ts';
+import { estimatedSteps, wholeValues } from './estimate.ts';
+import type { Keyspace } from './keyspace/keyspace.ts';
+import type { StateMachine } from './state-machine.ts';
+import { isString } from './types/value.ts';
+
+/** Values up to this size count in full. A reply may hold much or little of a larger one. */
+const SMALL_VALUE_BYTES = 1024;
+/** A read that takes more steps counts as large. */
+const TRIAL_STEPS_MAX = 300_000;
+/**
+ * Pops may meet the largest elements first. A blocking pop counts this share of its collection, up to the
+ * limit, because its client has not asked for a batch.
+ */
+const BLOCKING_POP = { share: 1 / 32, bytesMax: 64 * 1024 } as const;
+
+/** Returns null for a write whose reply holds no stored data, as far as its row shows. */
+export function expectedReplyBytes(store: StateMachine, call: Call, database: number): number | null {
+  const { command, args } = call;
+  if (command.write) return isPop(call) ? poppedBytes(store.databases.at(database), call) : null;
+  const keyspace = store.databases.at(database);
+  const steps = estimatedSteps(command, args, keyspace);
+  if (command.group === 'scripting') return steps;
+  const bound = Math.max(steps, wholeValues(command, args, keyspace));
+  return bound <= SMALL_VALUE_BYTES ? bound : store.measureRead(call, database, TRIAL_STEPS_MAX);
+}
+
+function isPop({ command: { keySpecs } }: Call): boolean {
+  return keySpecs.length > 0 && keySpecs[0]?.flags[2] === 'delete' && keySpecs[0].flags[1] === 'access';
+}
+
+function poppedBytes(keyspace: Keyspace, { command, args }: Call): number {
+  for (const key of keysOf(command, args)) {
+    const value = keyspace.peek(key)?.value;
+    if (value === undefined) continue;
+    if (isString(value)) return value.length;
+    const size = 'size' in value ? Number(value.size) : 1;
+    const { share, bytesMax } = BLOCKING_POP;
+    const least = mayWait(command, args) ? Math.min(share * value.bytes, bytesMax) : 0;
+    return Math.ceil(Math.max(least, value.bytes / Math.max(1, size)));
+  }
+  return 0;
+}
+
+/** Returns about how many bytes a write may add to a value: its arguments, or what it copies or generates. */
+export function addedBytes(store: StateMachine, { command, args }: Call, database: number): number {
+  let bytes = 0;
+  for (let at = 2; at < args.length; at++) bytes += (args[at] as string).length;
+  if (command.estimate === undefined || command.group === 'scripting') return bytes;
+  const buildsValue = command.keySpecs.length > 1 || command.group === 'string';
+  return buildsValue ? bytes + estimatedSteps(command, args, store.databases.at(database)) : bytes;
+}
