@@ -2,7 +2,7 @@
  * Hands committed, locally durable entries to the state machine, one in each step. So the driver can pause
  * between two entries and serve its event loop, however long the backlog is.
  */
-import { announceCommit } from './busy.ts';
+import { announceCommit } from './deferral.ts';
 import type { Node } from './state.ts';
 import { asIndex, type Entry, type Index, invariant } from './types.ts';
 

@@ -23,8 +23,8 @@
  * There is no heartbeat thread: it would keep a leader that is stuck alone, and could not serve the probes.
  */
 import { quorumValue } from './configuration.ts';
-import { endDeferral } from './deferral.ts';
-import { broadcastCommit, broadcastHeartbeats } from './replication.ts';
+import { announceCommit } from './deferral.ts';
+import { broadcastHeartbeats } from './replication.ts';
 import { type Leader, type Node, send } from './state.ts';
 import type { Effect, NodeId } from './types.ts';
 
@@ -41,12 +41,6 @@ export const GRACE_ELECTIONS_MAX: number = 30;
 const STALL_ELECTIONS_MIN = 2;
 
 const NO_EFFECTS: readonly Effect[] = [];
-
-/** Leader only. Sends all members what they need to apply the committed entries. */
-export function announceCommit(node: Node, role: Leader): void {
-  endDeferral(node, role);
-  broadcastCommit(node, role);
-}
 
 /**
  * Call often while a request runs, also from within an effect. Returns the effects that are due, which are

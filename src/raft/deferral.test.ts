@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
+import { COMMIT_WAIT_MS } from './deferral.ts';
 import { DEFAULT_LIMITS } from './state.ts';
-import { ELECTION_MS, Trio } from './testing/trio.ts';
+import { ELECTION_MS, learnerOf, Trio } from './testing/trio.ts';
 import { asNodeId, type Message } from './types.ts';
 
 const { deferMs } = DEFAULT_LIMITS;
@@ -45,7 +46,38 @@ test('entries that are a period apart go to all members immediately', () => {
     expect(missing(trio, 'c')).toBe(0);
     trio.passQuietly(deferMs);
   }
-  expect(trio.reported('a', 'deferralTimer')).toEqual([]);
+});
+
+test.for([
+  { writes: 1, ms: COMMIT_WAIT_MS },
+  { writes: 3, ms: TIMER_MS - 2 },
+])('followers and learners apply the last of $writes writes after $ms ms', ({ writes, ms }) => {
+  const trio = cluster();
+  trio.join('d');
+  trio.change('a', { type: 'addLearner', learner: learnerOf('d') });
+  trio.pass(ELECTION_MS);
+  write(trio, writes);
+  trio.passQuietly(ms);
+  for (const name of ['b', 'c', 'd']) expect(trio.values(name)).toHaveLength(writes);
+  trio.effects.length = 0;
+  trio.passQuietly(TIMER_MS);
+  expect(trio.effects).toEqual([]);
+});
+
+test('a member learns of a commit before its own acknowledgement reaches the leader', () => {
+  const trio = cluster();
+  trio.cut.add('c>a');
+  write(trio, 1);
+  trio.passQuietly(COMMIT_WAIT_MS);
+  expect(trio.values('c')).toHaveLength(1);
+});
+
+test('under load, the commit index needs no messages of its own, even if no member is deferred', () => {
+  const trio = cluster();
+  trio.feed('a', { type: 'replicasAwaited' });
+  trio.effects.length = 0;
+  write(trio, 50);
+  expect(['b', 'c'].map((name) => sent(trio, name, 'append'))).toEqual([50, 50]);
 });
 
 test.for([

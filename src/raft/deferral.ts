@@ -15,9 +15,12 @@
  * A member that becomes slow therefore delays requests at most until the timer, and loses the next race.
  * Nothing is withheld if requests or replies take longer than a period. Safety is not affected, because any
  * message may be delayed.
+ *
+ * A new commit index is deferred too, because under load the next append carries it for free. If none does,
+ * the same timer sends it, so that subscribers and blocked clients of other members need no heartbeat.
  */
 import { quorumValue } from './configuration.ts';
-import { sendAppends, sendHeartbeat } from './replication.ts';
+import { broadcastCommit, lacksOnlyCommit, sendAppends, sendHeartbeat } from './replication.ts';
 import type { Leader, Node, Progress, Traffic } from './state.ts';
 import type { NodeId } from './types.ts';
 
@@ -26,6 +29,8 @@ import type { NodeId } from './types.ts';
  * first, so that the withheld entries and the new race share one append.
  */
 const TIMER_PERIODS = 1.5;
+/** How long a new commit index waits for an append to carry it, if nothing is withheld. */
+export const COMMIT_WAIT_MS: number = 2;
 const DECIDED = Number.POSITIVE_INFINITY;
 
 /** Sends the newest entry or ReadIndex round to the members that are not deferred. */
@@ -49,9 +54,32 @@ export function broadcastOrDefer(node: Node, role: Leader, traffic: Traffic): vo
       withholds = true;
     }
   }
-  if (!withholds || deferral.hasTimer) return;
-  deferral.hasTimer = true;
+  if (traffic === 'entries' && deferral.timer === 'commit') deferral.timer = 'none';
+  if (!withholds || deferral.timer === 'withheld') return;
+  deferral.timer = 'withheld';
   node.effects.push({ type: 'deferralTimer', ms: deferral.since + TIMER_PERIODS * deferMs - node.now });
+}
+
+/** Call after every event. Starts the timer if a member lacks the commit index. */
+export function deferCommit(node: Node, { deferral, progress: members }: Leader): void {
+  if (deferral.timer !== 'none' || node.limits.deferMs === 0) return;
+  for (const progress of members.values()) {
+    if (!lacksOnlyCommit(node, progress)) continue;
+    deferral.timer = 'commit';
+    node.effects.push({ type: 'deferralTimer', ms: COMMIT_WAIT_MS });
+    return;
+  }
+}
+
+/** Timers are not cancelled, so one may expire when nothing waits for it any more. */
+export function onDeferralExpired(node: Node, role: Leader): void {
+  if (role.deferral.timer !== 'none') announceCommit(node, role);
+}
+
+/** Leader only. Sends all members what they need to apply the committed entries. */
+export function announceCommit(node: Node, role: Leader): void {
+  endDeferral(node, role);
+  broadcastCommit(node, role);
 }
 
 /** Call after a reply. Once a quorum has won the race, defers the other members. */
@@ -79,7 +107,7 @@ export function decideRace(node: Node, role: Leader, traffic: Traffic): void {
 export function endDeferral(node: Node, role: Leader): void {
   const { deferral } = role;
   deferral.since = Number.NEGATIVE_INFINITY;
-  deferral.hasTimer = false;
+  deferral.timer = 'none';
   deferral.races.entries = deferral.races.rounds = null;
   for (const [id, progress] of role.progress) release(node, role, id, progress);
 }

@@ -49,7 +49,13 @@ import {
 import { advanceMembership, onChangeMembership, promoteLearners } from './membership.ts';
 import { checkTransfer, continueTransfer, transferIfUnfit, startTransfer, stepDown } from './leadership.ts';
 import { membersOf } from './configuration.ts';
-import { broadcastOrDefer, decideRace, endDeferral, exemptFromDeferral } from './deferral.ts';
+import {
+  broadcastOrDefer,
+  decideRace,
+  deferCommit,
+  exemptFromDeferral,
+  onDeferralExpired,
+} from './deferral.ts';
 import { entryBytes, Log } from './log.ts';
 import { Random } from './random.ts';
 import {
@@ -301,7 +307,7 @@ function dispatch(node: Node, event: Event): void {
       if (node.role.name === 'leader') onUnreachable(node.role, event.peer);
       break;
     case 'deferralExpired':
-      if (node.role.name === 'leader') endDeferral(node, node.role);
+      if (node.role.name === 'leader') onDeferralExpired(node, node.role);
       break;
     case 'replicasAwaited':
       if (node.role.name === 'leader') exemptFromDeferral(node, node.role, null);
@@ -333,6 +339,7 @@ function settle(node: Node): void {
   applyCommitted(node);
   releaseReads(node);
   if (node.role.name === 'leader') continueTransfer(node, node.role);
+  if (node.role.name === 'leader') deferCommit(node, node.role);
   evict(node);
   report(node);
 }

@@ -36,13 +36,17 @@ export function broadcastAppends(node: Node, role: Leader): void {
 }
 
 /**
- * Sends the commit index to the members that have been sent all entries. A heartbeat would not do: it commits
+ * Sends the commit index to the members that lack it. A heartbeat would not do: it commits
  * only what the member has acknowledged, whereas an empty append follows the entries that are in flight.
  */
 export function broadcastCommit(node: Node, role: Leader): void {
   for (const [id, progress] of role.progress)
-    if (progress.state.name === 'replicate' && progress.next > node.log.lastIndex)
-      sendAppend(node, id, progress, []);
+    if (lacksOnlyCommit(node, progress)) sendAppend(node, id, progress, []);
+}
+
+/** Whether the member has been sent all entries, but not the commit index. */
+export function lacksOnlyCommit(node: Node, { sentCommit, state, next }: Progress): boolean {
+  return sentCommit < node.commitIndex && state.name === 'replicate' && next > node.log.lastIndex;
 }
 
 export function broadcastHeartbeats(node: Node, role: Leader): void {
@@ -57,6 +61,7 @@ export function sendHeartbeat(node: Node, role: Leader, id: NodeId, progress: Pr
   const matchTerm = node.log.termAt(progress.match) ?? asTerm(0);
   const match = matchTerm === 0 ? asIndex(0) : progress.match;
   const commit = match < node.commitIndex ? match : node.commitIndex;
+  if (commit > progress.sentCommit) progress.sentCommit = commit;
   send(node, id, { type: 'heartbeat', term: node.term, commit, match, matchTerm, round });
 }
 
@@ -97,6 +102,7 @@ function sendAppend(node: Node, to: NodeId, progress: Progress, entries: readonl
     () => `the term of entry ${prevIndex} is unknown; the log begins at ${node.log.firstIndex}`,
   );
   send(node, to, { type: 'append', term: node.term, prevIndex, prevTerm, entries, commit: node.commitIndex });
+  progress.sentCommit = Math.min(node.commitIndex, prevIndex + entries.length);
   const last = entries.at(-1);
   if (last !== undefined) progress.waitsSince ??= node.now;
   const bytes = entries.reduce((sum, entry) => sum + entryBytes(entry), 0);

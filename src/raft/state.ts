@@ -40,7 +40,7 @@ export interface Limits {
    * Maximum number of reads that wait for a ReadIndex round. Beyond this limit reads are rejected as `busy`.
    */
   readonly waitingReads: number;
-  /** Length of a period of `deferral.ts` in ms. 0: nothing is deferred. */
+  /** Length of a period of `deferral.ts` in ms. 0 turns that file off, including its timer for commits. */
   readonly deferMs: number;
 }
 
@@ -87,6 +87,8 @@ export interface Progress {
   movedAt: number;
   /** Since when sent entries have been waiting for `match` to increase; `null` if none are in flight. */
   waitsSince: number | null;
+  /** The index up to which the messages sent so far allow the member to commit. */
+  sentCommit: number;
   /** Newest ReadIndex round that the member confirmed. */
   round: number;
   /** Id of the disk read in flight for this member. */
@@ -106,8 +108,8 @@ export type Traffic = 'entries' | 'rounds';
 /** The current period of `deferral.ts`. */
 export interface Deferral {
   since: number;
-  /** Whether the timer that ends the period was requested. */
-  hasTimer: boolean;
+  /** What waits for the timer that ends the period: only the commit index, or withheld traffic too. */
+  timer: 'none' | 'commit' | 'withheld';
   /** The index and the round that members race for. `null` before the race, Infinity after it. */
   readonly races: Record<Traffic, number | null>;
 }

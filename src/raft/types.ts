@@ -332,7 +332,7 @@ interface EventBase {
  * - `unreachable`: a message to the peer was dropped.
  * - `deferralExpired`: the timer of a `deferralTimer` effect has expired. Harmless at any other time.
  * - `replicasAwaited`: a client waits for more members than a quorum, so none should be deferred.
- * - `commitAwaited`: a client of a follower waits for a committed entry, so the commit index is sent now.
+ * - `commitAwaited`: a lock was granted to a client of a follower, so the commit index is not deferred.
  * - `changeMembership`: results in `membershipChanged` or `membershipRejected` with the same id.
  * - `transfer`: transfer leadership to `to`, or to the best follower; results in `transferEnded`.
  * - `campaign`: start an election now (used by a single-node cluster at startup).

@@ -13,6 +13,7 @@
  */
 import { whileBusy } from '../../src/raft/busy.ts';
 import { isVoter, membersOf, EMPTY_CONFIGURATION, standingOf } from '../../src/raft/configuration.ts';
+import { COMMIT_WAIT_MS } from '../../src/raft/deferral.ts';
 import { configurationOf, type Limits, type Node, openNode, step } from '../../src/raft/node.ts';
 import {
   asIndex,
@@ -635,7 +636,7 @@ export class Cluster {
         host.disk.compact(effect.to);
         break;
       case 'deferralTimer':
-        this.coverage.count('messages deferred');
+        if (effect.ms !== COMMIT_WAIT_MS) this.coverage.count('messages deferred');
         this.schedule.after(effect.ms, host, () =>
           this.step(host, { type: 'deferralExpired', now: this.clock(host) }),
         );
