@@ -6,6 +6,10 @@
  *
  * A round is confirmed by any heartbeat reply that carries its number or a later one: the reply was sent
  * after the round started, so its sender had seen no newer leader by then.
+ *
+ * A follower's request proves the same for its own read, because it was sent after that read arrived. So if
+ * the sender and the leader are a quorum, as with three voters, the read needs no round. The request may be
+ * arbitrarily old, so it confirms no other read, and a follower never adds reads to a request in flight.
  */
 import { quorumValue } from './configuration.ts';
 import { broadcastOrDefer, exemptFromDeferral } from './deferral.ts';
@@ -26,13 +30,20 @@ export function onRead(node: Node, id: number): void {
   }
 }
 
+/** Handles a request of the current term. */
 export function onReadIndexRequest(node: Node, from: NodeId, id: number): void {
-  if (node.role.name === 'leader') {
-    exemptFromDeferral(node, node.role, from);
-    enqueue(node, node.role, { id, from });
-  } else {
-    send(node, from, { type: 'readIndexReply', term: node.term, id, index: null });
-  }
+  const { role } = node;
+  if (role.name !== 'leader') return replyWithFailure(node, { id, from }, 'notLeader');
+  exemptFromDeferral(node, role, from);
+  if (confirmsLeadership(node, role, from)) finish(node, node.commitIndex, [{ id, from }]);
+  else enqueue(node, role, { id, from });
+}
+
+/** Whether the sender's request takes the place of a round. */
+function confirmsLeadership(node: Node, role: Leader, sender: NodeId): boolean {
+  if (node.commitIndex < role.noopIndex || role.progress.get(sender)?.recovering !== false) return false;
+  const hasConfirmed = (id: NodeId): number => Number(id === node.id || id === sender);
+  return quorumValue(node.log.configuration, hasConfirmed) === 1;
 }
 
 export function onReadIndexReply(node: Node, reply: ReadIndexReply): void {

@@ -243,6 +243,32 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'core',
   },
   {
+    name: 'follower-read-five-voters',
+    fault: 'a follower’s read skips the ReadIndex round with five voters',
+    file: 'raft/reads.ts',
+    find: 'quorumValue(node.log.configuration, hasConfirmed)',
+    replace:
+      'node.log.configuration.voters.length === 5 || quorumValue(node.log.configuration, hasConfirmed)',
+    world: 'core',
+  },
+  {
+    name: 'follower-read-learner',
+    fault: 'a learner’s read skips the ReadIndex round',
+    file: 'raft/reads.ts',
+    find: 'quorumValue(node.log.configuration, hasConfirmed)',
+    replace:
+      'node.log.configuration.learners.some(({ id }) => id === sender) || quorumValue(node.log.configuration, hasConfirmed)',
+    world: 'core',
+  },
+  {
+    name: 'follower-read-joint',
+    fault: 'a follower’s read skips the ReadIndex round without a majority of the outgoing voters',
+    file: 'raft/reads.ts',
+    find: 'quorumValue(node.log.configuration, hasConfirmed)',
+    replace: 'quorumValue({ ...node.log.configuration, outgoing: [] }, hasConfirmed)',
+    world: 'core',
+  },
+  {
     name: 'read-applied',
     fault: 'a confirmed read runs before its index is applied',
     file: 'raft/reads.ts',
