@@ -3,6 +3,7 @@ import { membersOf } from './configuration.ts';
 import { endDeferral } from './deferral.ts';
 import { failReads } from './reads.ts';
 import { appendOwn, broadcastAppends, broadcastHeartbeats } from './replication.ts';
+import { ROUND_GAP_MS, RoundPacer } from './round-pacer.ts';
 import {
   type Leader,
   type Node,
@@ -70,7 +71,7 @@ export function becomeLeader(node: Node): void {
     uncommittedBytes: 0,
     heartbeatAt: 0,
     since: node.now,
-    reads: { round: 0, current: null, waiting: [] },
+    reads: { round: 0, inFlight: [], pacer: new RoundPacer(ROUND_GAP_MS), waiting: [] },
     deferral: { since: Number.NEGATIVE_INFINITY, timer: 'none', races: { entries: null, rounds: null } },
     transfer: null,
     nextTransferAt: node.now,

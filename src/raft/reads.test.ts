@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { ROUNDS_IN_FLIGHT_MAX, SLOW_ROUNDS_MIN } from './round-pacer.ts';
 import { ELECTION_MS, learnerOf, Trio } from './testing/trio.ts';
 import { asNodeId, asTerm, type Message } from './types.ts';
 
@@ -84,5 +85,48 @@ describe('a read on a follower', () => {
     for (const name of ['a', 'b']) trio.feed(name, { type: 'read', id: 2 });
     trio.message('b', 'a', request);
     for (const name of ['a', 'b']) expect(trio.reported(name, 'readReady')).toEqual([]);
+  });
+});
+
+describe('rounds', () => {
+  const SLOW = Array.from({ length: SLOW_ROUNDS_MIN }, () => 20);
+
+  function confirm(trio: Trio, round: number): void {
+    trio.message('b', 'a', { type: 'heartbeatReply', term: trio.node('a').term, round, recovering: false });
+  }
+
+  /** After rounds of the given durations, starts `count` reads, `gapMs` apart, and confirms none. */
+  function unconfirmedReads(earlierMs: readonly number[], count: number, gapMs: number): Trio {
+    const trio = Trio.ledBy('a');
+    trio.isolate('a');
+    for (const [at, ms] of earlierMs.entries()) {
+      trio.feed('a', { type: 'read', id: 0 });
+      trio.passQuietly(ms);
+      confirm(trio, at + 1);
+    }
+    trio.effects.length = 0;
+    for (let id = 1; id <= count; id += 1) {
+      trio.feed('a', { type: 'read', id });
+      trio.passQuietly(gapMs);
+    }
+    return trio;
+  }
+
+  test.for([
+    { rule: 'do not overlap if a recent one was fast', earlierMs: [...SLOW, 1, 20], gapMs: 2, rounds: 1 },
+    { rule: 'overlap on a slow network, with a gap', earlierMs: SLOW, gapMs: 0.25, rounds: 10 },
+    { rule: 'are spread over a long round trip', earlierMs: [...SLOW, 320], gapMs: 2, rounds: 8 },
+    { rule: 'in flight are bounded', earlierMs: SLOW, gapMs: 2, rounds: ROUNDS_IN_FLIGHT_MAX },
+  ])('$rule', ({ earlierMs, gapMs, rounds }) => {
+    const trio = unconfirmedReads(earlierMs, 40, gapMs);
+    expect(trio.reported('a', 'send').filter(({ to }) => to === 'b')).toHaveLength(rounds);
+  });
+
+  test('are confirmed up to the number in a reply, and the rest fail when the leader steps down', () => {
+    const trio = unconfirmedReads(SLOW, 4, 2);
+    confirm(trio, SLOW.length + 2);
+    trio.pass(2 * ELECTION_MS);
+    expect(trio.reported('a', 'readReady').flatMap(({ ids }) => ids)).toEqual([1, 2]);
+    expect(trio.reported('a', 'readFailed').flatMap(({ ids }) => ids)).toEqual([3, 4]);
   });
 });

@@ -1,8 +1,8 @@
 /**
  * Linearizable reads without log entries (ReadIndex, thesis 6.4): the leader records its commit index and
  * proves with a round of heartbeats that it is still the leader. The read may run once that index is applied.
- * One round is in flight at a time. All reads that arrived before it started share it, and later reads wait
- * for the next.
+ * All reads that are waiting when a round starts share it, and later reads wait for the next. On a slow
+ * network, rounds overlap: see `round-pacer.ts`.
  *
  * A round is confirmed by any heartbeat reply that carries its number or a later one: the reply was sent
  * after the round started, so its sender had seen no newer leader by then.
@@ -93,8 +93,9 @@ export function expireForwardedReads(node: Node): void {
 
 /** Fails all reads when leadership ends: none of them can be proved current any more. */
 export function failReads(node: Node, role: Leader): void {
-  const { current, waiting } = role.reads;
-  for (const read of [...(current?.reads ?? []), ...waiting]) replyWithFailure(node, read, 'notLeader');
+  const { inFlight, waiting } = role.reads;
+  for (const read of [...inFlight.flatMap(({ reads }) => reads), ...waiting])
+    replyWithFailure(node, read, 'notLeader');
 }
 
 function enqueue(node: Node, role: Leader, read: PendingRead): void {
@@ -108,21 +109,25 @@ function replyWithFailure(node: Node, read: PendingRead, reason: Rejection): voi
 }
 
 /**
- * Leader only. Finishes the round in flight if a quorum confirmed it, and starts the next if reads wait.
+ * Leader only. Finishes the rounds that a quorum has confirmed, and starts the next if reads wait.
  * Reads wait until this term's first entry is committed: before that, the commit index may be behind what an
  * earlier leader acknowledged.
  */
 export function advanceReads(node: Node, role: Leader): void {
   const { reads } = role;
+  const { inFlight, pacer } = reads;
   for (;;) {
-    if (reads.current !== null) {
-      if (confirmedRound(node, role) < reads.current.round) return;
-      finish(node, reads.current.index, reads.current.reads);
-      reads.current = null;
+    for (let oldest = inFlight[0]; oldest !== undefined; oldest = inFlight[0]) {
+      if (confirmedRound(node, role) < oldest.round) break;
+      finish(node, oldest.index, oldest.reads);
+      pacer.confirmed(node.now - oldest.startedAt);
+      inFlight.shift();
     }
     if (reads.waiting.length === 0 || node.commitIndex < role.noopIndex) return;
+    if (node.now < pacer.nextStart(inFlight.length)) return;
+    pacer.started(node.now);
     reads.round += 1;
-    reads.current = { round: reads.round, index: node.commitIndex, reads: reads.waiting };
+    inFlight.push({ round: reads.round, startedAt: node.now, index: node.commitIndex, reads: reads.waiting });
     reads.waiting = [];
     role.heartbeatAt = node.now + node.options.heartbeatMs;
     broadcastOrDefer(node, role, 'rounds');

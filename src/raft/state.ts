@@ -4,6 +4,7 @@
  */
 import type { Log } from './log.ts';
 import type { Random } from './random.ts';
+import type { RoundPacer } from './round-pacer.ts';
 import {
   type Configuration,
   type Effect,
@@ -22,7 +23,7 @@ import {
 export interface Limits {
   /** Maximum payload of one append message. A message carries at least one entry, even a larger one. */
   readonly appendBytes: number;
-  /** Maximum number of unacknowledged appends per follower. */
+  /** Maximum number of unacknowledged appends per follower. Entries 2 ms apart must cover a round trip. */
   readonly windowMessages: number;
   readonly windowBytes: number;
   /**
@@ -46,7 +47,7 @@ export interface Limits {
 
 export const DEFAULT_LIMITS: Limits = {
   appendBytes: 1024 * 1024,
-  windowMessages: 8,
+  windowMessages: 64,
   windowBytes: 4 * 1024 * 1024,
   uncommittedBytes: 64 * 1024 * 1024,
   cacheBytes: 16 * 1024 * 1024,
@@ -174,15 +175,21 @@ export interface ConfirmedRead {
   readonly deadline: number;
 }
 
-/**
- * A leader's ReadIndex rounds (thesis 6.4). One runs at a time, shared by all reads that arrived before it
- * started.
- */
+/** A ReadIndex round (thesis 6.4), shared by all reads that were waiting when it started. */
+interface ReadRound {
+  readonly round: number;
+  readonly startedAt: number;
+  /** The commit index at the start. */
+  readonly index: Index;
+  readonly reads: readonly PendingRead[];
+}
+
 export interface ReadRounds {
   /** Number of the newest round started. */
   round: number;
-  /** The round in flight, and the commit index when it started. */
-  current: { readonly round: number; readonly index: Index; readonly reads: readonly PendingRead[] } | null;
+  /** Oldest first. */
+  readonly inFlight: ReadRound[];
+  readonly pacer: RoundPacer;
   waiting: PendingRead[];
 }
 

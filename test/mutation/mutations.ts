@@ -230,7 +230,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'read-round',
     fault: 'reads are served without a ReadIndex round',
     file: 'raft/reads.ts',
-    find: 'if (confirmedRound(node, role) < reads.current.round) return;',
+    find: 'if (confirmedRound(node, role) < oldest.round) break;',
     replace: '',
     world: 'core',
   },

@@ -30,6 +30,7 @@ export class EngineNode {
   readonly log: Uint8Array[] = [];
   readonly rounds: number[] = [];
   isLeading = true;
+  hasPeers = false;
   isDiskBusy = false;
   rejection: Rejection | null = null;
 
@@ -44,7 +45,7 @@ export class EngineNode {
       proposer: {
         time: () => 1_000_000 + clock.now,
         isLeading: () => this.isLeading,
-        asksForReads: () => false,
+        asksForReads: () => this.hasPeers,
         isDiskBusy: () => this.isDiskBusy,
         isDiskFull: () => this.rejection === 'diskFull',
         entryFormat: () => FORMAT_MAX,

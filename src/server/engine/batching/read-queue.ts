@@ -7,7 +7,9 @@
  * A follower cannot propose such an entry, and neither can a leader with a full disk. Their reads see the key
  * as it was just before its expiry time, for as long as the log has the key.
  */
+import { ROUND_GAP_MS, RoundPacer } from '../../../raft/round-pacer.ts';
 import type { Rejection } from '../../../raft/types.ts';
+import { coalesced } from '../../clock.ts';
 import type { Backlog } from '../slices/backlog.ts';
 import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
@@ -17,11 +19,16 @@ import { mayReadAnyKey, type Request, slowCallsOf } from '../request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 import { footprintOf, KeyList } from '../../../store/slots/footprint.ts';
 
+/** Longer than Raft's own gap, which has no timer, so that each batch starts its round immediately. */
+const BATCH_GAP_MS = 2 * ROUND_GAP_MS;
+
 export class ReadQueue {
   readonly #context: QueueContext;
   readonly #writes: WriteBatcher;
   readonly #cohort: Cohort;
   readonly #slices: ReadSlices;
+  readonly #pacer = new RoundPacer(BATCH_GAP_MS);
+  readonly #flushLater: () => void;
   /** The batch that accepts new reads. */
   #open: ReadBatch | null = null;
   readonly #unconfirmed = new PendingBatches<ReadBatch>();
@@ -31,6 +38,7 @@ export class ReadQueue {
   constructor(context: QueueContext, writes: WriteBatcher) {
     this.#context = context;
     this.#writes = writes;
+    this.#flushLater = coalesced(context.clock, context.scheduleFlush, BATCH_GAP_MS);
     this.#cohort = new Cohort(context.clock);
     this.#slices = new ReadSlices(context, (batch) => this.#run(batch, context.now()));
   }
@@ -51,16 +59,23 @@ export class ReadQueue {
     if (batch === null || this.#shouldWait(batch)) return;
     this.#open = null;
     batch.sentAt = this.#context.clock.monotonic();
+    this.#pacer.started(batch.sentAt);
     this.#queue.push(batch);
     this.#context.proposer.read(this.#unconfirmed.add(batch));
   }
 
-  /** Raft runs one round at a time, and a round costs as much as ten reads: see `cohort.ts`. */
+  /** A round costs as much as ten reads: see `cohort.ts`. */
   #shouldWait({ requests }: ReadBatch): boolean {
     const { proposer, clock, scheduleFlush } = this.#context;
     if (!proposer.asksForReads()) return false;
-    if (this.#unconfirmed.size > 0) return true;
-    if (!this.#cohort.isAwaited(requests.length, clock.monotonic())) return false;
+    const startAt = this.#pacer.nextStart(this.#unconfirmed.size);
+    if (startAt === Infinity) return true;
+    const now = clock.monotonic();
+    if (now < startAt) {
+      this.#flushLater();
+      return true;
+    }
+    if (!this.#cohort.isAwaited(requests.length, now)) return false;
     scheduleFlush();
     return true;
   }
@@ -75,6 +90,7 @@ export class ReadQueue {
       if (rejection !== null) continue;
       batch.confirmed = true;
       activity.durations.readRound.add(now - batch.sentAt);
+      this.#pacer.confirmed(now - batch.sentAt);
       this.#cohort.expect(batch.requests.length + (this.#open?.requests.length ?? 0));
     }
     this.drain();
