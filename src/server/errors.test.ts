@@ -11,12 +11,10 @@ import {
 } from './errors.ts';
 import { OTHER, SELF } from './testing/engine.ts';
 
-test('every error has a hint, and is retryable unless the request was or may have been applied', () => {
-  for (const { code, message, hint, retryable } of Object.values(ERRORS)) {
+test('every error has a code in upper case, and a message', () => {
+  for (const { code, message } of Object.values(ERRORS)) {
     expect(code).toMatch(/^[A-Z]+$/);
     expect(message).not.toBe('');
-    expect(hint).not.toBe('');
-    expect(retryable).toBe(code !== 'UNKNOWN' && code !== 'TOOLONG');
   }
 });
 

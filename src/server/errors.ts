@@ -1,19 +1,30 @@
 /**
  * Table of the error replies that concern the cluster or the port rather than a command's arguments.
- * `retryable` guarantees that the request was not and will not be applied, so a retry can't apply it twice.
- * `UNKNOWN` and `TOOLONG` can't guarantee that.
+ * All but `UNKNOWN` and `TOOLONG` guarantee that the request was not and will not be applied, so a retry
+ * can't apply it twice.
  */
 import type { NodeId } from '../raft/types.ts';
 import type { NodeAddress, NodeStatus } from './status.ts';
+
+/** The values of the label `reason` of `kvorum_refused_requests_total`. */
+export const REJECTION_REASONS = [
+  'redirected',
+  'memory_full',
+  'disk_full',
+  'busy',
+  'no_leader',
+  'not_ready',
+  'unauthenticated',
+  'forbidden',
+] as const;
+export type RejectionReason = (typeof REJECTION_REASONS)[number];
 
 export interface ErrorReply {
   readonly code: string;
   /** Words in braces are placeholders. */
   readonly message: string;
-  /** Safe to retry: nothing was applied or ever will be. */
-  readonly retryable: boolean;
-  /** Advice for the user or operator. */
-  readonly hint: string;
+  /** Null if the error does not count as a rejection. */
+  readonly reason: RejectionReason | null;
 }
 
 /** Each row is an {@link ErrorReply}. */
@@ -21,227 +32,191 @@ export const ERRORS = {
   moved: {
     code: 'MOVED',
     message: '{slot} {host}:{port}',
-    retryable: true,
-    hint: 'send it to the named node, the leader; cluster clients do so automatically',
+    reason: 'redirected',
   },
   clusterDown: {
     code: 'CLUSTERDOWN',
     message: 'The cluster is down: no leader known',
-    retryable: true,
-    hint: 'retry in a moment; if the error persists, fewer than a majority of the nodes is up',
+    reason: 'no_leader',
   },
   removed: {
     code: 'CLUSTERDOWN',
     message: 'this node was removed from the cluster; connect to one of its members',
-    retryable: true,
-    hint: 'take this node out of the addresses that clients know',
+    reason: 'not_ready',
   },
   joining: {
     code: 'CLUSTERDOWN',
     message: 'this node is still joining the cluster; retry in a moment, or connect to another member',
-    retryable: true,
-    hint: 'retry, or use another node; /health shows what the node is waiting for',
+    reason: 'not_ready',
   },
   stuck: {
     code: 'CLUSTERDOWN',
     message: 'this node is stuck at log entry {entry} and serves no data; kvorum status says what to do',
-    retryable: true,
-    hint: 'use another node; if all are stuck, see docs/operations/recovery.md',
+    reason: 'not_ready',
   },
   loading: {
     code: 'LOADING',
     message: 'this node has just started and is catching up with earlier writes; retry in a moment',
-    retryable: true,
-    hint: 'retry, or use another node',
+    reason: 'not_ready',
   },
   busy: {
     code: 'BUSY',
     message:
       '{bytes} bytes of requests wait for their replies, and this request would exceed the limit; retry later',
-    retryable: true,
-    hint: 'send fewer requests concurrently, or find out why the log is slow',
+    reason: 'busy',
   },
   clientMemoryBusy: {
     code: 'BUSY',
     message:
       'requests and replies of other clients fill the memory for clients (maxmemory-clients is {bytes}); retry later',
-    retryable: true,
-    hint: 'send fewer large requests concurrently, or raise --memory',
+    reason: 'busy',
   },
   clientMemoryFull: {
     code: 'OOM',
     message:
       'no memory for {what}: connections, subscriptions, watchers and the like take {bytes} bytes on this node; release some, or raise --memory',
-    retryable: true,
-    hint: 'use fewer names, for example a pattern or a prefix, or spread the clients over more nodes',
+    reason: 'memory_full',
   },
   requestTooLarge: {
     code: 'OOM',
     message:
       'the request or transaction needs more than the {bytes} bytes of memory that this node has for one; split it, or raise --memory',
-    retryable: true,
-    hint: 'each argument takes about 40 bytes besides its own',
+    reason: 'memory_full',
   },
   noMemoryForConnection: {
     code: 'ERR',
     message: 'max number of clients reached: this node has memory for {count} connections; raise --memory',
-    retryable: true,
-    hint: 'close idle connections or raise --memory',
+    reason: null,
   },
   diskFull: {
     code: 'OOM',
     message:
       'the disk of the leader is nearly full, or those of too many followers are; free disk space, or delete keys; if DEL is rejected too, only FLUSHDB and FLUSHALL still fit',
-    retryable: true,
-    hint: 'free up space on the disk of the leader; the node detects this automatically',
+    reason: 'disk_full',
   },
   outOfMemory: {
     code: 'OOM',
     message: "command not allowed when used memory > 'maxmemory'.",
-    retryable: true,
-    hint: 'delete keys, raise maxmemory, or choose a maxmemory-policy that evicts keys',
+    reason: 'memory_full',
   },
   outcomeUnknown: {
     code: 'UNKNOWN',
     message: 'outcome: the leader changed after it had taken the write; it may or may not be applied',
-    retryable: false,
-    hint: 'read the key before writing again, or use a session, which makes it safe to retry the write',
+    reason: null,
   },
   replyTooLong: {
     code: 'TOOLONG',
     message: 'the request was run, but its reply is longer than the {bytes} bytes that a node forwards',
-    retryable: false,
-    hint: 'send the request to the leader itself, or request less data',
+    reason: null,
   },
   unblocked: {
     code: 'UNBLOCKED',
     message: 'force unblock from blocking operation, instance state changed (master -> replica?)',
-    retryable: true,
-    hint: 'retry on the new leader',
+    reason: null,
   },
   noAuth: {
     code: 'NOAUTH',
     message: 'Authentication required.',
-    retryable: true,
-    hint: 'send AUTH with a user and a password first',
+    reason: 'unauthenticated',
   },
   maxClients: {
     code: 'ERR',
     message: 'max number of clients reached',
-    retryable: true,
-    hint: 'close idle connections or raise --max-clients',
+    reason: null,
   },
   notInTransaction: {
     code: 'ERR',
     message: "'{command}' is not allowed inside a transaction; send it before MULTI or after EXEC",
-    retryable: true,
-    hint: 'commands that authenticate, subscribe, change users or reply later must be sent on their own',
+    reason: null,
   },
   transactionTooLarge: {
     code: 'ERR',
     message: 'transaction longer than {bytes} bytes; split it',
-    retryable: true,
-    hint: 'a transaction is bounded like a single request, see --max-request-bytes',
+    reason: null,
   },
   execAbort: {
     code: 'EXECABORT',
     message: 'Transaction discarded because of previous errors.',
-    retryable: true,
-    hint: 'check the errors between MULTI and EXEC',
+    reason: null,
   },
   shardDown: {
     code: 'CLUSTERDOWN',
     message: 'no leader of the shard {shard} is known',
-    retryable: true,
-    hint: 'retry in a moment; kvorum shard status shows the problem',
+    reason: 'no_leader',
   },
   slotArrives: {
     code: 'TRYAGAIN',
     message: 'slot {slot} is being migrated to this shard',
-    retryable: true,
-    hint: 'retry in a moment; a cutover waits while one of its two shards has no leader',
+    reason: null,
   },
   versionRises: {
     code: 'TRYAGAIN',
     message: 'the request needs a newer cluster version, which may be about to take effect',
-    retryable: true,
-    hint: 'retry in a moment; a new cluster raises its version once all its initial members have started',
+    reason: null,
   },
   slotLocked: {
     code: 'TRYAGAIN',
     message: 'slot {slot} is locked by a transaction that waits for its coordinator, the shard {coordinator}',
-    retryable: true,
-    hint: 'retry later; kvorum status shows the open transactions, and whether that shard has a leader',
+    reason: null,
   },
   shardRestored: {
     code: 'CLUSTERDOWN',
     message:
       'this shard was restored, and its slots may have another owner by now; start all shards, and if this persists, run kvorum shard recover',
-    retryable: true,
-    hint: 'see docs/operations/shards.md',
+    reason: 'not_ready',
   },
   commonInTransaction: {
     code: 'ERR',
     message: "'{command}' changes all shards; send it outside of a transaction",
-    retryable: true,
-    hint: 'nothing of the transaction was run',
+    reason: null,
   },
   allShardsInTransaction: {
     code: 'ERR',
     message: "'{command}' covers all shards; send it outside of a transaction",
-    retryable: true,
-    hint: 'nothing of the transaction was run',
+    reason: null,
   },
   crossSlotNotFinalized: {
     code: 'CROSSSLOT',
     message:
       "Keys in request don't hash to the same slot; upgrade all nodes, then run kvorum cluster finalize",
-    retryable: true,
-    hint: 'transactions across shards need cluster version 8 in every shard',
+    reason: null,
   },
   crossShardReplyTooLong: {
     code: 'ERR',
     message:
       'the reply to a request across shards would have at least {size} bytes, and the limit is {bytes}; nothing was applied; request less data at a time',
-    retryable: true,
-    hint: 'use fewer keys in one request, or send a pipeline of single commands',
+    reason: null,
   },
   slotsContended: {
     code: 'TRYAGAIN',
     message: 'the slots of the request stay locked by another transaction, or are being migrated',
-    retryable: true,
-    hint: 'retry in a moment; kvorum status shows open transactions and migrations',
+    reason: null,
   },
   abandoned: {
     code: 'TRYAGAIN',
     message: 'the write was dropped, because its client may have repeated it at another node',
-    retryable: true,
-    hint: 'reconnect, and retry',
+    reason: null,
   },
   slotLocksLost: {
     code: 'TRYAGAIN',
     message: 'the slots did not stay locked long enough, because a shard was slow or unavailable',
-    retryable: true,
-    hint: 'retry when kvorum status shows that all shards are healthy',
+    reason: null,
   },
   shardsMissed: {
     code: 'UNKNOWN',
     message: 'outcome: the command has not reached {shards}; retry when they are back',
-    retryable: false,
-    hint: 'the other shards have run it',
+    reason: null,
   },
   shardsLate: {
     code: 'UNKNOWN',
     message:
       'outcome: the change is made, but has not reached {shards} yet; it will when they are back, or else after kvorum shard recover',
-    retryable: false,
-    hint: 'until then those shards have the old users, settings and functions',
+    reason: null,
   },
   shardsUnflushed: {
     code: 'UNKNOWN',
     message: 'outcome: not all shards have replied, so some keys may be left; retry the command',
-    retryable: false,
-    hint: 'kvorum shard status shows which shard is down',
+    reason: null,
   },
 } as const;
 

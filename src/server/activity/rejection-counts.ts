@@ -2,29 +2,27 @@
  * Counts rejected requests by reason. The reason is derived from the error reply, because every rejection
  * produces one, whichever part of this node or of its leader rejected the request.
  */
-import { ERRORS, matcherOf } from '../errors.ts';
+import { type ErrorReply, ERRORS, matcherOf, REJECTION_REASONS, type RejectionReason } from '../errors.ts';
 import { isOverBudget } from '../../store/budget.ts';
-
-/** Whether an error reply, with this code, is a rejection for a certain reason. */
-type Test = (text: string, code: string) => boolean;
 
 /**
  * Most errors are identified by their row in the table of errors, not by their code alone: reasons share
  * codes, and scripts may return errors with any code.
  */
-const REASONS = Object.entries<readonly Test[]>({
-  redirected: [matcherOf(ERRORS.moved)],
-  memory_full: [matcherOf(ERRORS.outOfMemory), isOverBudget],
-  disk_full: [matcherOf(ERRORS.diskFull)],
-  busy: [matcherOf(ERRORS.busy)],
-  no_leader: [matcherOf(ERRORS.clusterDown)],
-  not_ready: [ERRORS.loading, ERRORS.joining, ERRORS.removed].map(matcherOf),
-  unauthenticated: [matcherOf(ERRORS.noAuth), (_text, code) => code === 'WRONGPASS'],
-  forbidden: [(_text, code) => code === 'NOPERM'],
-}).flatMap(([reason, tests]) => tests.map((test) => ({ reason, test })));
+const ROWS = Object.values<ErrorReply>(ERRORS)
+  .filter(({ reason }) => reason !== null)
+  .map((row) => ({ reason: row.reason, matches: matcherOf(row) }));
+
+function reasonOf(code: string, text: string): RejectionReason | null {
+  for (const { reason, matches } of ROWS) if (matches(text)) return reason;
+  // The errors of ACLs and of the store have no rows.
+  if (code === 'WRONGPASS') return 'unauthenticated';
+  if (code === 'NOPERM') return 'forbidden';
+  return isOverBudget(text) ? 'memory_full' : null;
+}
 
 export class RejectionCounts {
-  readonly #counts = new Map(REASONS.map(({ reason }) => [reason, 0]));
+  readonly #counts = new Map(REJECTION_REASONS.map((reason) => [reason, 0]));
 
   get byReason(): ReadonlyMap<string, number> {
     return this.#counts;
@@ -32,10 +30,7 @@ export class RejectionCounts {
 
   /** Counts an error reply if it is a rejection. `errorCode`: the first word of `text`. */
   add(errorCode: string, text: string): void {
-    for (const { reason, test } of REASONS) {
-      if (!test(text, errorCode)) continue;
-      this.#counts.set(reason, (this.#counts.get(reason) ?? 0) + 1);
-      return;
-    }
+    const reason = reasonOf(errorCode, text);
+    if (reason !== null) this.#counts.set(reason, (this.#counts.get(reason) ?? 0) + 1);
   }
 }

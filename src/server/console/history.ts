@@ -15,11 +15,11 @@ export const SAMPLES_MAX = 150;
 const REJECTIONS_EVERY_MS = 30_000;
 
 /**
- * The rejection reasons (see `rejection-counts.ts`) that appear as events in the console's timeline.
+ * The rejection reasons (see `../errors.ts`) that appear as events in the console's timeline.
  * Permission denials are left out because they are logged already.
  */
 const REASONS: Readonly<Record<string, string>> = {
-  memory_full: 'the data has reached the memory limit',
+  memory_full: 'a memory limit was reached',
   disk_full: 'the disk is full',
   busy: 'too many requests were waiting',
   no_leader: 'there was no leader',

@@ -158,17 +158,12 @@ test('buckets count all durations up to their bound, in seconds', () => {
   });
 });
 
-test('each rejection is counted under its reason', () => {
-  const counts = new RejectionCounts();
-  for (const error of Object.values(ERRORS)) counts.add(error.code, errorText(error, { bytes: 9, port: 1 }));
-  expect(Object.fromEntries(counts.byReason)).toEqual({
-    redirected: 1,
-    memory_full: 1,
-    disk_full: 1,
-    busy: 1,
-    no_leader: 1,
-    not_ready: 3,
-    unauthenticated: 1,
-    forbidden: 0,
-  });
+test('every OOM, BUSY and CLUSTERDOWN error has a reason, and each error counts once under its own', () => {
+  for (const [name, error] of Object.entries(ERRORS)) {
+    if (['OOM', 'BUSY', 'CLUSTERDOWN'].includes(error.code)) expect(error.reason, name).not.toBeNull();
+    const counts = new RejectionCounts();
+    counts.add(error.code, errorText(error).replaceAll(/\{\w+\}/g, '9'));
+    const counted = [...counts.byReason].filter(([, count]) => count > 0);
+    expect(counted, name).toEqual(error.reason === null ? [] : [[error.reason, 1]]);
+  }
 });
