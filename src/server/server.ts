@@ -525,6 +525,7 @@ class Server {
     addDoctorRoute(this.#http, membership, this.#config, tls);
     this.#console.addRoutes(this.#http, {
       ...forUsers,
+      turns: longResponses.turns,
       transport,
       membership,
       hasSecret: clusterSecret !== null,

@@ -104,15 +104,16 @@ export class Api {
     const history = new History(store, HISTORY_BYTES);
     trackUntouched(history);
     engine.events.watch(history);
+    const longResponses = this.#longResponses;
     const orders: KeyOrder[] = [];
     const keys = {
       clusterId,
       store,
       history,
-      orderOf: (database: number) => (orders[database] ??= new KeyOrder(store, engine.events, database)),
+      orderOf: (database: number) =>
+        (orders[database] ??= new KeyOrder(store, engine.events, database, longResponses.turns)),
       shared: new SharedItems(),
     };
-    const longResponses = this.#longResponses;
     this.#services = {
       ...keys,
       awaitUnlocked: (slot, ms) => engine.awaitUnlocked(slot, ms),

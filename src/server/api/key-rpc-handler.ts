@@ -82,7 +82,9 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     case 'scan':
       await awaitUnlocked(slotOfPrefix(rpc.query.prefix));
       return {
-        result: await scanKeys(shards.node, rpc, (slice) => longResponses.turns.run(() => share(slice))),
+        result: await scanKeys(shards.node, rpc, (slice) =>
+          longResponses.turns.runSlice((hasTime) => share(() => slice(hasTime))),
+        ),
       };
     case 'cursor':
       return {

@@ -6,6 +6,7 @@ import { callOf } from '../../store/table.ts';
 import type { Lock } from '../../store/types/lock.ts';
 import type { User } from '../access/users.ts';
 import { HttpError } from '../http/errors.ts';
+import type { Slice } from '../http/turns.ts';
 import {
   FirstRows,
   type KeyVersion,
@@ -22,8 +23,6 @@ import {
 import type { KeyRpcRequest, ShardResult } from '../shards/key-rpc.ts';
 import type { ShardNode } from '../shards/node.ts';
 
-/** Length of a time slice, after which the scan yields to the event loop. */
-const SLICE_MS = 2;
 /** The size of the names that gives a range a load of 1. */
 const RANGE_BYTES = 2 ** 19;
 /** Names above this size are rejected. The page then splits the range, down to a single bucket. */
@@ -41,14 +40,14 @@ interface ScanContext {
   readonly user: User | undefined;
   /** Returns the time in ms since 1970. */
   readonly now: () => number;
-  readonly inTurn: (slice: () => void) => Promise<void>;
+  readonly inTurn: (slice: Slice) => Promise<void>;
 }
 
 /** `inTurn` runs one time slice if the store may be read, and adds the slots that the shard owned then. */
 export async function scanKeys(
   { store, engine, users }: ShardNode,
   { database, user, query }: KeyRpcRequest<'scan'>,
-  inTurn: (slice: () => void) => Promise<ShardResult<void>>,
+  inTurn: (slice: Slice) => Promise<ShardResult<void>>,
 ): Promise<ShardResult<TreePart | NamesPart>> {
   const { slots } = store.shard;
   const context: ScanContext = {
@@ -126,7 +125,7 @@ async function scan(
   const { store, database, now } = context;
   const hasPattern = pattern !== '' && pattern !== '*';
   let [bucket, matched, workMs] = [from, 0, 0];
-  const slice = (): void => {
+  const slice: Slice = (hasTime) => {
     const start = performance.now();
     do {
       for (const entry of store.entriesOf(bucket, database)) {
@@ -138,7 +137,7 @@ async function scan(
         matched++;
         visit(entry, bucket);
       }
-    } while (++bucket < to && performance.now() < start + SLICE_MS);
+    } while (++bucket < to && hasTime());
     workMs += performance.now() - start;
   };
   // oxlint-disable-next-line no-unmodified-loop-condition -- `slice` advances it

@@ -11,6 +11,7 @@ import { systemClock } from '../clock.ts';
 import type { MembershipOptions } from '../cluster/membership.ts';
 import type { UserRouteOptions } from '../http/admission.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
+import type { Turns } from '../http/turns.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
 import type { NodeActivity } from '../shards/admin/status-types.ts';
 import { VERSION } from '../version.ts';
@@ -32,6 +33,7 @@ export interface ConsoleOptions extends UserRouteOptions {
   readonly transport: Transport;
   readonly membership: MembershipOptions;
   readonly hasSecret: boolean;
+  readonly turns: Turns;
   readonly disk: DiskMeter;
 }
 

@@ -19,6 +19,7 @@ import {
   type UserRouteOptions,
 } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
+import type { Turns } from '../http/turns.ts';
 import type { Shards } from '../shards/shards.ts';
 import { strictObject, type Schema } from '../validation.ts';
 import { DELETE_FIELDS, deleteUnchanged, NAMES_FIELDS, scanShards, TREE_FIELDS } from './keys.ts';
@@ -42,6 +43,7 @@ export interface Running {
 
 interface Options extends UserRouteOptions {
   readonly hasSecret: boolean;
+  readonly turns: Turns;
   readonly members: MemberReports;
   readonly running: () => Running | null;
 }
@@ -131,18 +133,20 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
   add('tree', 'data', (caller) => scanShards(caller) as Promise<Views['tree']>, TREE_FIELDS);
   add('names', 'data', (caller) => scanShards(caller) as Promise<Views['names']>, NAMES_FIELDS);
   add('delete', 'data', deleteUnchanged, DELETE_FIELDS);
-  add('largest', 'data', largest, { from: { type: 'integer', minimum: 0, maximum: BUCKET_COUNT } });
+  add('largest', 'data', (caller) => largest(caller, options.turns), {
+    from: { type: 'integer', minimum: 0, maximum: BUCKET_COUNT },
+  });
   add('local', 'node', local, { args: { type: 'array', minItems: 1, items: { type: 'string' } } });
 }
 
-function largest(caller: Caller & Running): Promise<Views['largest']> {
+function largest(caller: Caller & Running, turns: Turns): Promise<Views['largest']> {
   const { store, driver, user, request } = caller;
   demand(caller, ['SCAN', '0']);
   const usage = resolve(['MEMORY', 'USAGE', '']) as Command;
   const denial = (key: string) => user.permissions.check(usage, ['MEMORY', 'USAGE', key], caller.database);
   if (denial('')?.reason === 'command') demand(caller, ['MEMORY', 'USAGE', '']);
   const { from } = request.body as { from: number };
-  return largestKeys(store, caller.database, from, driver.now(), (key) => denial(key) === null);
+  return largestKeys(turns, store, caller.database, from, driver.now(), (key) => denial(key) === null);
 }
 
 function local(caller: Caller & Running): Responses['local'] {

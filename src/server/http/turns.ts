@@ -1,10 +1,15 @@
 /**
- * Shares the event loop between long responses and everything else. However many responses are in flight,
+ * Shares the event loop between long responses or scans and everything else. However many are in flight,
  * they run one after the other, for a few ms per turn in total.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 const WORK_MS = 5;
+/** The length of one slice of a scan. It leaves part of the turn to other work. */
+const SLICE_MS = 2;
+
+/** A part of a long scan, which returns when `hasTime` becomes false. */
+export type Slice<T = void> = (hasTime: () => boolean) => T;
 
 export class Turns {
   #queue: (() => void)[] = [];
@@ -22,6 +27,14 @@ export class Turns {
         }
       }),
     );
+  }
+
+  /** Like {@link run}, for work that can stop at any point. */
+  runSlice<T>(slice: Slice<T>): Promise<T> {
+    return this.run(() => {
+      const until = performance.now() + SLICE_MS;
+      return slice(() => performance.now() < until);
+    });
   }
 
   async #runAll(): Promise<void> {

@@ -3,6 +3,7 @@ import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Harness } from '../../store/testing/harness.ts';
 import { StoreEvents } from '../engine/store-events.ts';
+import { Turns } from '../http/turns.ts';
 import { KeyOrder } from './key-order.ts';
 import { SortedKeys } from './sorted-keys.ts';
 
@@ -17,7 +18,7 @@ function firstKeys(sorted: Pick<SortedKeys, 'visit'>, from: string, count: numbe
 test('the first list is served before all keys are sorted, and later ones afterwards', async () => {
   const harness = new Harness();
   for (let number = 0; number < 20_000; number++) harness.run('SET', keyOf(number), 'v');
-  const order = new KeyOrder(harness.store, new StoreEvents(harness.store), 0);
+  const order = new KeyOrder(harness.store, new StoreEvents(harness.store), 0, new Turns());
   const window = order.build({ from: keyOf(500), count: 2 });
   harness.run('DEL', keyOf(500));
   await window;

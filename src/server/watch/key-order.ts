@@ -7,14 +7,13 @@
  * Sorting all keys takes over ten times as long as finding the smallest few. So the first list is served from
  * a *window* of the keys that it needs, and the index is built afterwards.
  */
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { StoreEvents } from '../engine/store-events.ts';
+import type { Turns } from '../http/turns.ts';
 import { SortedKeys } from './sorted-keys.ts';
 
 const UNUSED_MS_MAX = 600_000;
-/** Longest time for which building blocks the event loop. */
-const STEP_MS = 2;
 /** Callers that wait for the index send a keep-alive or an interim response this often. */
 const WAIT_MS_MAX = 1000;
 /** A window has this many keys more than were requested: for those that a page skips, and for later pages. */
@@ -30,6 +29,7 @@ export class KeyOrder {
   readonly #store: StateMachine;
   readonly #events: StoreEvents;
   readonly #database: number;
+  readonly #turns: Turns;
   readonly #all = new SortedKeys();
   /** Exists only while the index is being built. */
   #window: SortedKeys | null = null;
@@ -37,7 +37,8 @@ export class KeyOrder {
   #building: Promise<void> | null = null;
   #unused: NodeJS.Timeout | null = null;
 
-  constructor(store: StateMachine, events: StoreEvents, database: number) {
+  constructor(store: StateMachine, events: StoreEvents, database: number, turns: Turns) {
+    this.#turns = turns;
     this.#database = database;
     this.#store = store;
     this.#events = events;
@@ -82,12 +83,12 @@ export class KeyOrder {
   }
 
   async #fill(keys: SortedKeys): Promise<void> {
-    for (; !keys.isComplete; await nextTurn()) {
-      (this.#unused ??= this.#follow()).refresh();
-      const until = performance.now() + STEP_MS;
-      do keys.addBucket(this.#store, this.#database);
-      while (!keys.isComplete && performance.now() < until);
-    }
+    while (!keys.isComplete)
+      await this.#turns.runSlice((hasTime) => {
+        (this.#unused ??= this.#follow()).refresh();
+        do keys.addBucket(this.#store, this.#database);
+        while (!keys.isComplete && hasTime());
+      });
   }
 
   /** Keeps the index up to date with writes until the returned idle timer fires. */

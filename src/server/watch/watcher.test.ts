@@ -7,6 +7,7 @@ import { call, Harness } from '../../store/testing/harness.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { logPositionOf } from './event-id.ts';
 import { History, UNWANTED_PREVIOUS_PER_SECOND } from './history.ts';
+import { Turns } from '../http/turns.ts';
 import { KeyOrder } from './key-order.ts';
 import { type ResponseChunk, SharedItems } from './response-chunk.ts';
 import { WaitingWatchers } from './waiting-watchers.ts';
@@ -19,7 +20,7 @@ const WITH_PREVIOUS = { ...INTEREST, prefix: '', previous: true };
 function keysOf(store: StateMachine, bytes = 2 ** 20): Keys {
   const [events, history] = [new StoreEvents(store), new History(store, bytes)];
   events.watch(history);
-  const order = new KeyOrder(store, events, 0);
+  const order = new KeyOrder(store, events, 0, new Turns());
   return { clusterId: 'c', store, history, orderOf: () => order, shared: new SharedItems() };
 }
 
