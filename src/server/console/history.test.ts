@@ -36,7 +36,7 @@ test('continuous rejections keep the history bounded, and are summarized in few 
   }
   expect(history.samples).toHaveLength(SAMPLES_MAX);
   expect(timeline.events).toHaveLength(20);
-  expect(timeline.events.at(-1)?.message).toBe('15 requests rejected: the data has reached the memory limit');
+  expect(timeline.events.at(-1)?.message).toBe('15 requests rejected: a memory limit was reached');
 });
 
 test('a flood of long log lines does not evict an election from the timeline', () => {
