@@ -128,6 +128,11 @@ export async function infoOf(server: Server, section: string, field: string): Pr
   return Number(value);
 }
 
+/** Only for kvorum. A successful write does not identify the leader, because a proxy accepts it too. */
+export async function isLeader(server: Server): Promise<boolean> {
+  return (await ask(server, 'INFO', 'raft')).includes('raft_role:leader');
+}
+
 /** Waits until a follower of kvorum has applied all that the leader has committed by now. */
 export async function caughtUp(follower: Server, leader: Server): Promise<void> {
   const committed = await infoOf(leader, 'raft', 'raft_commit_index');
@@ -190,7 +195,7 @@ export async function startKvorumSystem(count: number, launch: Launch): Promise<
   });
   const leader = await until('a kvorum node leads', async () => {
     for (const node of nodes) {
-      if ((await askResp(HOST, node.port, ['DEL', 'probe'])) === ':0') return node;
+      if ((await isLeader(node)) && (await askResp(HOST, node.port, ['DEL', 'probe'])) === ':0') return node;
     }
     return null;
   });
