@@ -16,6 +16,7 @@ import {
   until,
 } from './processes.ts';
 import { askResp, connectResp, fillResp } from './resp-load.ts';
+import { slowLink } from './slow-link.ts';
 import type { Command, Workload } from './workloads.ts';
 
 /** One process of a system. */
@@ -61,7 +62,7 @@ const ON_A_MAJORITY = 'three nodes on one disk, fsync on a majority before the r
  * comes first because a replica answers the first request for its offset before its sync, and then only once
  * per second.
  */
-const WAIT_FOR_A_MAJORITY: readonly Command[] = [
+export const WAIT_FOR_A_MAJORITY: readonly Command[] = [
   ['WAIT', '1', '0'],
   ['WAITAOF', '1', '1', '0'],
 ];
@@ -154,17 +155,18 @@ async function startRedis(program: string): Promise<Running> {
   return respSystem(await startRedisServer(program, folder, []), [], folder);
 }
 
-async function startReplicatedRedis(program: string): Promise<Running> {
+/** `roundTripMs` is added between the primary and its replicas. */
+export async function startReplicatedRedis(program: string, roundTripMs = 0): Promise<Running> {
   const folder = freshFolder('redis-3');
   const primary = await startRedisServer(program, join(folder, 'primary'), [
     '--repl-diskless-sync-delay',
     '0',
   ]);
+  const [source = 0] = roundTripMs > 0 ? await freePorts(1) : [primary.port];
+  if (roundTripMs > 0) await slowLink(source, primary.port, roundTripMs / 2);
   const replicas: Server[] = [];
   for (const name of ['replica-1', 'replica-2'])
-    replicas.push(
-      await startRedisServer(program, join(folder, name), ['--replicaof', HOST, `${primary.port}`]),
-    );
+    replicas.push(await startRedisServer(program, join(folder, name), ['--replicaof', HOST, `${source}`]));
   await until('both replicas are online', async () =>
     (await ask(primary, 'INFO', 'replication')).match(/state=online/g)?.length === 2 ? true : null,
   );

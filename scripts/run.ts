@@ -40,6 +40,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
     builds: true,
     programs: {
       '': 'bench/main.ts',
+      applications: 'bench/applications/main.ts',
       commands: 'bench/commands/main.ts',
       failover: 'bench/failover.ts',
       jobs: 'bench/jobs.ts',

@@ -1,0 +1,51 @@
+/**
+ * Loads libraries from the package in test/libraries. The types are declared here, because `npm run check`
+ * must pass without that package.
+ */
+import type { EventEmitter } from 'node:events';
+import { createRequire } from 'node:module';
+import { fail } from '../options.ts';
+
+export interface Job {
+  readonly data: { readonly id: number; readonly body: string };
+}
+
+interface BullClient extends EventEmitter {
+  waitUntilReady(): Promise<unknown>;
+  close(): Promise<void>;
+}
+
+interface Queue extends BullClient {
+  add(name: string, data: Job['data'], options: object): Promise<unknown>;
+  getJobCountByTypes(): Promise<number>;
+}
+
+interface RateLimiter {
+  consume(key: string): Promise<{ readonly consumedPoints: number }>;
+}
+
+interface SessionStore {
+  get(id: string): Promise<unknown>;
+  set(id: string, session: object): Promise<void>;
+  touch(id: string, session: object): Promise<void>;
+}
+
+interface Libraries {
+  readonly bullmq: {
+    readonly Queue: new (name: string, options: object) => Queue;
+    readonly Worker: new (name: string, handler: () => Promise<void>, options: object) => BullClient;
+  };
+  readonly 'rate-limiter-flexible': { readonly RateLimiterRedis: new (options: object) => RateLimiter };
+  readonly 'connect-redis': { readonly RedisStore: new (options: object) => SessionStore };
+}
+
+const require = createRequire(new URL('../../test/libraries/', import.meta.url));
+
+export function library<Name extends keyof Libraries>(name: Name): Libraries[Name] {
+  try {
+    require.resolve(name);
+  } catch {
+    fail(`${name} is not installed; run npm ci --prefix test/libraries`);
+  }
+  return require(name) as Libraries[Name];
+}
