@@ -156,7 +156,7 @@ export function encode(args: Args): string {
   return `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join('')}`;
 }
 
-function decode(reply: string): WireReply {
+export function decode(reply: string): WireReply {
   if (/^[$*]-1/.test(reply)) return null;
   switch (reply[0]) {
     case '+':
