@@ -25,6 +25,8 @@ const PATTERN_BYTES_PER_VISIT = 16;
 /** Steps of a script that has not run on this node yet, and the least steps of any script. */
 const UNKNOWN_SCRIPT_STEPS = 10_000_000;
 const SCRIPT_STEPS_MIN = 10_000;
+/** A few fast runs prove little. For each, this many calls count no more than one of an unknown script. */
+const CALLS_PER_KNOWN_RUN = 16;
 const FAST_ARGUMENTS_MAX = 256;
 /** Steps to find or add the element that an argument names. */
 const ARGUMENT_STEPS = 1000;
@@ -161,12 +163,27 @@ export function growsTo(position: number, steps: number): Estimate {
 
 // --- Scripts -----------------------------------------------------------------------------------------------
 
-/** A script can loop without any key, so only its earlier runs tell how long it takes. */
+/** Returns the steps to visit the whole values of the keys. */
+export function keyStepsOf(keys: readonly string[], keyspace: Keyspace): number {
+  let steps = 0;
+  for (const key of keys) {
+    const entry = keyspace.peek(key);
+    if (entry !== undefined) steps += valueSteps(entry);
+  }
+  return steps;
+}
+
+/**
+ * A script can loop without any key, so only its earlier runs tell how long it takes. If its keys are larger
+ * than they were then, it may take longer in proportion.
+ */
 export function earlierRuns(position: number): Estimate {
-  return (command, args, keyspace) =>
-    Math.max(
-      SCRIPT_STEPS_MIN,
-      keyspace.scriptHistory.stepsOf(args[position] ?? '') ?? UNKNOWN_SCRIPT_STEPS,
-      Math.min(UNKNOWN_SCRIPT_STEPS, wholeValues(command, args, keyspace)),
-    );
+  return (command, args, keyspace) => {
+    const runs = keyspace.scriptHistory.runsOf(args[position] ?? '');
+    if (runs === undefined) return UNKNOWN_SCRIPT_STEPS;
+    const keySteps = wholeValues(command, args, keyspace);
+    const scaled = Math.min(UNKNOWN_SCRIPT_STEPS, keySteps, (runs.steps * keySteps) / (runs.keySteps + 1));
+    const least = Math.max(SCRIPT_STEPS_MIN, UNKNOWN_SCRIPT_STEPS / (CALLS_PER_KNOWN_RUN * runs.count));
+    return Math.ceil(Math.max(least, runs.steps, scaled));
+  };
 }

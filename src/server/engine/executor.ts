@@ -6,7 +6,6 @@ import { type Call, readFormOf } from '../../store/command.ts';
 import { prefetch, PREFETCHED_MAX } from '../../store/keyspace/prefetch.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
-import type { Clock } from '../clock.ts';
 import { busy, diskFull } from '../errors.ts';
 import type { Admission } from './admission.ts';
 import { AuditedChanges, callerOf } from './audited-changes.ts';
@@ -23,7 +22,6 @@ import {
   type Request,
   slowCallsOf,
 } from './request.ts';
-import { recordRun } from './slices/write-costs.ts';
 
 /** Handles the request at a position of its batch. Returns null if `EntryWaits` completes it later. */
 type RunAt = (request: Request, at: number) => Outcome | null;
@@ -33,17 +31,10 @@ export class Executor {
   readonly #store: StateMachine;
   readonly #activity: Activity;
   readonly #admission: Admission;
-  readonly #clock: Pick<Clock, 'monotonic'>;
   /** The last read that was denied or deferred instead of being run. */
   #skipped: Request | null = null;
 
-  constructor(
-    store: StateMachine,
-    activity: Activity,
-    admission: Admission,
-    clock: Pick<Clock, 'monotonic'>,
-  ) {
-    this.#clock = clock;
+  constructor(store: StateMachine, activity: Activity, admission: Admission) {
     this.#store = store;
     this.#activity = activity;
     this.#admission = admission;
@@ -190,9 +181,9 @@ export class Executor {
   #timed(batch: Batch, slice: Slice, run: RunAt): RunAt {
     return (request, at) => {
       if (slowCallsOf(request) === 0 || batch.skips(request)) return run(request, at);
-      const startedAt = this.#clock.monotonic();
+      slice.timer.start(request, slice);
       const outcome = run(request, at);
-      if (this.#skipped !== request) recordRun(slice, request, this.#clock.monotonic() - startedAt);
+      if (this.#skipped !== request) slice.timer.stop();
       return outcome;
     };
   }

@@ -58,7 +58,7 @@ export class Requests {
       light: new TimeBudget(options.clock, resume),
       heavy: new TimeBudget(options.clock, resume),
     };
-    const executor = new Executor(options.store, options.activity, admission, options.clock);
+    const executor = new Executor(options.store, options.activity, admission);
     this.auditedChanges = executor.auditedChanges;
     const context: QueueContext = {
       ...options,

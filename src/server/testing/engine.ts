@@ -82,7 +82,7 @@ export class FakeEngine implements Engine {
   constructor(clock: Clock = systemClock) {
     this.blocked = new BlockedClients({ store: this.store, clock, events: this.events });
     this.activity = new Activity(clock);
-    this.#executor = new Executor(this.store, this.activity, this.#admission, clock);
+    this.#executor = new Executor(this.store, this.activity, this.#admission);
     this.events.watchSettings(() => this.activity.configure((name) => Number(this.store.setting(name))));
   }
 

@@ -12,6 +12,7 @@ import type { Invocation, Prepared } from './engine.ts';
 import type { ScriptFlag } from './host.ts';
 import { Recording } from '../recording.ts';
 import { meter, RequestStopped } from '../base/meter.ts';
+import { keyStepsOf } from '../estimate.ts';
 
 export const WRITES_FROM_RO = 'ERR Can not execute a script with write flag using *_ro command.';
 
@@ -108,8 +109,9 @@ export function runFor(
     return;
   }
   const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
+  const keySteps = keyStepsOf(keys, context.keyspace);
   const steps = run({ name, keys, args, host }, recording);
-  context.keyspace.scriptHistory.record(given, steps);
+  context.keyspace.scriptHistory.record(given, steps, keySteps);
   context.scripts.spend(steps, steps > host.stepLimit || host.stop?.reason === 'work');
   if (host.stop !== null) return reply.error(stopped(context, host.stop, host.wrote));
   // The script's first command that needs memory was rejected. A retry may succeed once memory has been

@@ -51,19 +51,17 @@ export interface Slice {
   /** The memory of the requests, and the highest estimate of a write among them. */
   bytes: number;
   largestSteps: number;
-  /** By the kind of request: see `../slices/write-costs.ts`. */
-  readonly usage: Map<string, SliceUsage>;
+  /** The estimate of all requests, and the most that a call's was raised to because of unapplied writes. */
+  steps: number;
+  callStepsMin: number;
+  /** Measures the requests as they run. */
+  readonly timer: SliceTimer;
 }
 
-export interface SliceUsage {
-  /** Whether these are the first calls of their kind. */
-  readonly isNew: boolean;
-  /** The calls that were admitted, and their estimated steps. */
-  calls: number;
-  steps: number;
-  /** The calls that have run, and their time. */
-  callsRun: number;
-  ms: number;
+export interface SliceTimer {
+  start(request: Request, slice: Slice): void;
+  /** Not called if the request was denied or deferred. */
+  stop(): void;
 }
 
 export class WriteBatch extends Batch {

@@ -349,10 +349,7 @@ export class WriteBatcher {
     batch.term = term;
     batch.sentAt = this.#proposedAt = this.#context.clock.monotonic();
     this.#inFlight.push(batch);
-    if (batch.slice === null) return 0;
-    let steps = 0;
-    for (const usage of batch.slice.usage.values()) steps += usage.steps;
-    return steps;
+    return batch.slice?.steps ?? 0;
   }
 
   rejected(id: number, reason: Rejection): void {

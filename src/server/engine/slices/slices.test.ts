@@ -1,7 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { DataCommand } from '../../../store/command.ts';
-import { FOR_USER } from '../../../store/commands/on-behalf.ts';
-import { call } from '../../../store/testing/harness.ts';
 import { EngineNode } from '../../testing/engine-node.ts';
 import { newGroup, RecordingClient, requestOf, started } from '../../testing/requests.ts';
 import { PENDING_BYTES_MAX } from '../admission.ts';
@@ -15,7 +13,7 @@ import {
   type Request,
 } from '../request.ts';
 import { PAUSE_SHARE, SLICE_MS, SLICE_STEPS } from './time-budget.ts';
-import { CALLS, kindOf, STEPS } from './write-costs.ts';
+import { SLICE_STEPS_MAX, VALID_MS } from './step-time.ts';
 
 const WRITE = 'SUNIONSTORE all a b';
 const READ = 'SINTERCARD 2 a b';
@@ -97,7 +95,9 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
     expect(slices()).toEqual([1, 1, 1, 1, 1]);
   });
 
-  test('run one slice at a time although their estimate is low', () => {
+  test('run one slice at a time once their estimate has proved too low', () => {
+    if (lane === 'log') submit(lane, 1, () => costing(WRITE, { ms: SLICE_MS, steps: 0 }));
+    slices();
     submit(lane, 5, () => costing(SLOW[lane], { ms: SLICE_MS, steps: 0 }));
     expect(slices()).toEqual([1, 1, 1, 1, 1]);
   });
@@ -208,23 +208,24 @@ describe('slices of writes', () => {
     expect(client.replies).toEqual([':1', ':0', ':2', ':0', ':3', ':0']);
   });
 
-  test('grow while they are fast, and start small again after a while', () => {
-    const pipeline = (count: number): number[] => (
-      submit('log', count, () => costing(WRITE, SHORT)), slices()
-    );
-    expect(pipeline(2500)).toEqual([1, 4, 16, 64, 256, 1024, 1024, 111]);
-    expect(pipeline(100)).toEqual([100]);
-    node.clock.pass(CALLS.validMs + 1);
-    expect(pipeline(5)).toEqual([1, 4]);
+  test('hold a thousand short requests of any commands from the start', () => {
+    const lines = [WRITE, READ, 'LTRIM l 0 9', 'HGETALL h', 'SMEMBERS s'];
+    submit('log', 2500, (at) => costing(lines[at % lines.length]!, SHORT));
+    expect(slices()).toEqual([1024, 1024, 452]);
   });
 
-  test('grow up to a limit if the estimate is too high', () => {
-    submit('log', 53, () => costing(WRITE, { ...SHORT, steps: STEPS.max / 16 }));
+  const OVERESTIMATED: Cost = { ...SHORT, steps: SLICE_STEPS_MAX / 16 };
+
+  test('grow up to a limit if the estimate is too high, and start small again after a while', () => {
+    submit('log', 53, () => costing(WRITE, OVERESTIMATED));
     expect(slices()).toEqual([1, 4, 16, 16, 16]);
+    node.clock.pass(VALID_MS + 1);
+    submit('log', 5, () => costing(WRITE, OVERESTIMATED));
+    expect(slices()).toEqual([1, 4]);
   });
 
   test('shrink to the measured time', () => {
-    submit('log', 13, (at) => costing(WRITE, at === 0 ? SHORT : { ...SHORT, ms: SLICE_MS / 2 }));
+    submit('log', 13, (at) => costing(WRITE, { ...OVERESTIMATED, ms: at === 0 ? 0 : SLICE_MS / 2 }));
     expect(slices()).toEqual([1, 4, 2, 2, 2, 2]);
   });
 
@@ -235,30 +236,43 @@ describe('slices of writes', () => {
     expect(slices()).toEqual([1, 1, 1]);
   });
 
-  test('do not grow from the time of other commands or scripts', () => {
-    submit('log', 100, () => costing('EVAL return(1) 0', SHORT));
+  test('do not grow from the time of other commands', () => {
+    submit('log', 100, () => costing('LREM l 1 x', OVERESTIMATED));
     slices();
-    submit('log', 3, () => costing('EVAL return(2) 0', { ...SHORT, ms: SLICE_MS }));
+    submit('log', 3, () => costing(WRITE, LONG));
     expect(slices()).toEqual([1, 1, 1]);
   });
 
   test('do not grow from reads that were not run', () => {
     const denied = new RecordingClient();
     denied.identity.permitted = (request: Request) => rejectedWith('NOPERM', request);
-    submit('log', 30, () => costing(READ, SHORT, denied));
+    submit('log', 30, () => costing(READ, LONG, denied));
     slices();
-    submit('log', 3, () => costing(READ, { ...SHORT, ms: SLICE_MS }));
+    submit('log', 3, () => costing(READ, LONG));
     expect(slices()).toEqual([1, 1, 1]);
   });
 
+  /** A fast script with its real estimate. */
+  function script(line: string): CommandRequest {
+    const { command, ...request } = costing(line, SHORT);
+    return { ...request, command: { ...requestOf(line).command, run: command.run } };
+  }
+
   test('grow for fast scripts that are all different', () => {
-    submit('log', 21, (at) => costing(`EVAL return(${at}) 0`, SHORT));
+    submit('log', 21, (at) => script(`EVAL return(${at}) 0`));
     expect(slices()).toEqual([1, 4, 16]);
   });
 
-  test('recognize a script that runs on behalf of a user', () => {
-    const request = requestOf('EVAL return(1) 0');
-    expect(kindOf({ ...request, ...call(FOR_USER.writing, 'ann', ...request.args) })).toBe(kindOf(request));
+  test('hold many calls of a script that was fast, but only one when its key has become large', () => {
+    const calls = (): number[] => {
+      node.clock.pass(VALID_MS + 1);
+      submit('log', 100, () => script('EVAL return(1) 1 key'));
+      return slices();
+    };
+    expect([calls(), calls()]).toEqual([[1, 16, 83], [100]]);
+    node.requests.submit('log', requestOf(`SETRANGE key ${SLICE_STEPS} x`, client));
+    slices();
+    expect([calls(), calls()]).toEqual([[1, 99], [100]]);
   });
 
   test('are rejected in order when the leadership is lost, and the next term starts with none', () => {

@@ -2,7 +2,7 @@
  * Lets the slow requests of the `log` lane into entries one slice at a time.
  *
  * The requests that are admitted and not yet applied may take one slice of light work and one of heavy work,
- * as `write-costs.ts` predicts it. Others wait in the backlog, and requests that can't be slow overtake them
+ * as `step-time.ts` predicts it. Others wait in the backlog, and requests that can't be slow overtake them
  * unless they have the same sender. A request is never divided: if it is larger than a slice, it gets one to
  * itself.
  *
@@ -10,38 +10,54 @@
  * under any key, so while there are such writes, every slow request is assumed to visit that value.
  */
 import { Backlog, HEAVY_STEPS, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
-import type { Slice, SliceUsage, WriteBatch } from '../batching/batch.ts';
+import type { Slice, SliceTimer, WriteBatch } from '../batching/batch.ts';
 import type { QueueContext } from '../batching/queue-context.ts';
-import { dropIfCancelled, estimatedStepsOf, isWrite, type Request, sizeOf, slowCallsOf } from '../request.ts';
+import {
+  callsOf,
+  dropIfCancelled,
+  estimatedStepsOf,
+  isWrite,
+  type Request,
+  sizeOf,
+  slowCallsOf,
+} from '../request.ts';
 import type { SliceLimit } from '../slot-waits.ts';
-import { kindOf, SLICE_SHARES, WriteCosts } from './write-costs.ts';
+import { StepTime } from './step-time.ts';
+import { SLICE_STEPS } from './time-budget.ts';
+import { mayBeSlow } from '../../../store/estimate.ts';
+import type { Call } from '../../../store/command.ts';
 
 /** `unlocked`: requests whose wait for a locked slot is over. Many slices may have gathered there. */
 type Pool = keyof Slice['shares'];
 
+/** The shares of a whole slice. Each call takes at least one. */
+const SLICE_SHARES = 1024;
+const CALL_STEPS_MIN = Math.floor(SLICE_STEPS / SLICE_SHARES);
 /** Steps to visit what one byte of a request adds to a value. */
 const STEPS_PER_BYTE = 8;
 
 type Unapplied = readonly [queued: readonly WriteBatch[], inFlight: readonly WriteBatch[]];
 
-export class WriteSlices implements SliceIntake {
+export class WriteSlices implements SliceIntake, SliceTimer {
   readonly backlog: Backlog = new Backlog();
   readonly #context: QueueContext;
   readonly #enqueue: (request: Request, bytes: number) => WriteBatch;
   /** The lists of the batches that are not applied yet. */
   readonly #unapplied: Unapplied;
-  readonly #costs = new WriteCosts();
+  /**
+   * Heavy estimates, and those that assume a value of unapplied writes, would distort the time of the others.
+   */
+  readonly #stepTimes = { light: new StepTime(), heavy: new StepTime(), assumed: new StepTime() };
+  readonly #running = { command: '', steps: 0, startedAt: 0, stepTime: this.#stepTimes.light };
   /** The shares of the requests that are admitted and not complete. */
   readonly #shares: Slice['shares'] = { light: 0, heavy: 0, unlocked: 0 };
   /** The request that was weighed last. `pool`: set while it is reserved and not yet in a batch. */
   readonly #weighed = {
-    kind: '',
-    calls: 0,
+    callStepsMin: 0,
     steps: 0,
     addedSteps: 0,
     bytes: 0,
     shares: 0,
-    at: 0,
     pool: null as Pool | null,
   };
 
@@ -79,15 +95,25 @@ export class WriteSlices implements SliceIntake {
   weigh(request: Request): Weight {
     const { store, clock } = this.#context;
     const weighed = this.#weighed;
-    weighed.kind = kindOf(request);
-    weighed.calls = slowCallsOf(request);
+    const calls = slowCallsOf(request);
     const steps = estimatedStepsOf(request, store.databases);
-    weighed.steps = Math.max(steps, weighed.calls * this.#unappliedSteps);
-    weighed.addedSteps = steps >= HEAVY_STEPS && isWrite(request) ? steps / weighed.calls : 0;
+    weighed.callStepsMin = Math.max(CALL_STEPS_MIN, this.#unappliedSteps);
+    weighed.steps = Math.max(steps, calls * weighed.callStepsMin);
+    weighed.addedSteps = steps >= HEAVY_STEPS && isWrite(request) ? steps / calls : 0;
     weighed.bytes = sizeOf(request);
-    weighed.at = clock.monotonic();
-    weighed.shares = this.#costs.sharesOf(weighed.kind, weighed, weighed.at);
+    const sliceSteps = this.#stepTimeOf(steps, weighed.steps).sliceSteps(
+      commandOf(request),
+      clock.monotonic(),
+    );
+    weighed.shares = Math.min(
+      SLICE_SHARES,
+      Math.max(calls, Math.floor((SLICE_SHARES * weighed.steps) / sliceSteps)),
+    );
     return weightOf(steps);
+  }
+
+  #stepTimeOf(estimate: number, assumed: number): StepTime {
+    return this.#stepTimes[assumed > estimate && assumed >= HEAVY_STEPS ? 'assumed' : weightOf(estimate)];
   }
 
   /** The steps to visit the largest value that the unapplied writes may create; 0 unless that is heavy. */
@@ -140,44 +166,51 @@ export class WriteSlices implements SliceIntake {
 
   /** Counts the request that was weighed last as a part of the batch. */
   #count(batch: WriteBatch, pool: Pool): void {
-    const { kind, calls, steps, addedSteps, bytes, shares, at } = this.#weighed;
-    const slice = (batch.slice ??= newSlice());
+    const { steps, callStepsMin, addedSteps, bytes, shares } = this.#weighed;
+    const slice = (batch.slice ??= newSlice(this));
     slice.bytes += bytes;
     slice.largestSteps = Math.max(slice.largestSteps, addedSteps);
     slice.shares[pool] += shares;
     this.#shares[pool] += shares;
-    let usage = slice.usage.get(kind);
-    if (usage === undefined) slice.usage.set(kind, (usage = newUsage(this.#costs.admitted(kind, at))));
-    usage.calls += calls;
-    usage.steps += steps;
+    slice.steps += steps;
+    slice.callStepsMin = Math.max(slice.callStepsMin, callStepsMin);
+  }
+
+  start(request: Request, { callStepsMin }: Slice): void {
+    const { store, clock } = this.#context;
+    const running = this.#running;
+    running.command = commandOf(request);
+    const steps = estimatedStepsOf(request, store.databases);
+    running.steps = Math.max(steps, slowCallsOf(request) * callStepsMin);
+    running.stepTime = this.#stepTimeOf(steps, running.steps);
+    running.startedAt = clock.monotonic();
+  }
+
+  stop(): void {
+    const { command, steps, startedAt, stepTime } = this.#running;
+    stepTime.ran(command, steps, this.#context.clock.monotonic() - startedAt);
   }
 
   /** Called when a batch with a slice has been applied or given up. */
-  completed({ shares, usage }: Slice): void {
+  completed({ shares }: Slice): void {
     this.#shares.light -= shares.light;
     this.#shares.heavy -= shares.heavy;
     this.#shares.unlocked -= shares.unlocked;
     const now = this.#context.clock.monotonic();
-    const ofNewKinds = { calls: 0, steps: 0, ms: 0 };
-    for (const [kind, { isNew, calls, steps, callsRun, ms }] of usage) {
-      // Requests that were denied, redirected or postponed say nothing about their time.
-      if (callsRun === 0) continue;
-      const run = { calls: callsRun, steps: steps * Math.min(1, callsRun / calls) };
-      this.#costs.measured(kind, run, ms, now);
-      if (!isNew) continue;
-      ofNewKinds.calls += run.calls;
-      ofNewKinds.steps += run.steps;
-      ofNewKinds.ms += ms;
-    }
-    if (ofNewKinds.calls > 0) this.#costs.measured(null, ofNewKinds, ofNewKinds.ms, now);
+    this.#stepTimes.light.update(now);
+    this.#stepTimes.heavy.update(now);
+    this.#stepTimes.assumed.update(now);
     if (this.backlog.size > 0) this.#context.scheduleFlush();
   }
 }
 
-function newSlice(): Slice {
-  return { shares: { light: 0, heavy: 0, unlocked: 0 }, bytes: 0, largestSteps: 0, usage: new Map() };
+function newSlice(timer: SliceTimer): Slice {
+  const shares = { light: 0, heavy: 0, unlocked: 0 };
+  return { shares, bytes: 0, largestSteps: 0, steps: 0, callStepsMin: 0, timer };
 }
 
-function newUsage(isNew: boolean): SliceUsage {
-  return { isNew, calls: 0, steps: 0, callsRun: 0, ms: 0 };
+/** Names the first command that may be slow. A script has the same name if it runs on behalf of a user. */
+function commandOf(request: Request): string {
+  const { command } = request.kind === 'command' ? request : (callsOf(request).find(mayBeSlow) as Call);
+  return command.runsScripts === true || command.wrappedCommand !== undefined ? 'eval' : command.name;
 }
