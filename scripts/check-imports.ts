@@ -93,7 +93,7 @@ const STORE_ORDER: readonly string[] = [
   'arity.ts scope.ts estimate.ts budget.ts lease-effects.ts slot-locks.ts waiting-calls.ts',
   'acl scripts migration commands table.ts encoding',
   'census.ts preconditions.ts skipping.ts apply-batch.ts participant.ts store-state.ts state-machine.ts',
-  'reply-size.ts testing',
+  'empty-polls.ts reply-size.ts testing',
 ].flatMap((group) => group.split(' '));
 
 const ORDERS: Readonly<Record<string, readonly string[]>> = { server: SERVER_ORDER, store: STORE_ORDER };

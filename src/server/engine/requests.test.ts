@@ -757,9 +757,14 @@ describe('blocked clients', () => {
     requests.flush();
   }
 
+  /** Commits the next entries, or confirms the round that replaces them. */
   function propose(): void {
     flush();
+    requests.flush();
     commit();
+    if (reads.length === 0) return;
+    requests.readsReady(reads.splice(0));
+    timers.turn();
   }
 
   /** Returns the operations of the newest proposal as readable strings. */

@@ -30,6 +30,7 @@ import { isRetry, type Lane, rejectedWith, type Request, type RequestGroup, size
 import type { SlotWaits } from './slot-waits.ts';
 import { SLICE_MS, TimeBudget } from './slices/time-budget.ts';
 import { WriteBatcher } from './batching/write-batcher.ts';
+import { submitNoop } from './read-round.ts';
 
 /** An entry that takes this long counts as the slice of its turn, on any node. */
 const LONG_ENTRY_MS: number = SLICE_MS / 4;
@@ -66,6 +67,7 @@ export class Requests {
       executor,
       budgets: this.#budgets,
       now: () => this.now(),
+      readRound: (done) => submitNoop(this, 'read', done),
       flush: () => this.flush(),
       scheduleFlush: this.#scheduleFlush,
     };

@@ -355,6 +355,27 @@ function touchConsumer(
   return group;
 }
 
+/** Polls update the last-seen time of a consumer without pending entries only this often. */
+const SEEN_EVERY_MS = 10_000;
+
+/**
+ * Blocks like an XREADGROUP that would find nothing, but changes nothing. Does not block in any other case.
+ */
+export const waitIfDrained: Run = (context, args, reply) => {
+  const options = parseRead(args, true, context);
+  const { name, consumer } = options.group ?? { name: '', consumer: '' };
+  const isDrained = (key: string, at: number): boolean => {
+    const stream = context.keyspace.find(key, context.now)?.value;
+    if (!(stream instanceof Stream) || options.ids[at] !== '>') return false;
+    const group = stream.group(name);
+    const known = group?.consumer(consumer);
+    if (group === undefined || known === undefined || group.lastId < stream.topId) return false;
+    if (known.pending.size > 0 || context.now - known.seenAt >= SEEN_EVERY_MS) return false;
+    return idleEntries(context, stream, group, { ...options, count: 1 }).length === 0;
+  };
+  if (options.keys.every(isDrained)) blockOrReplyNull(context, args, options, options.ids, reply);
+};
+
 const runXreadgroup: Run = (context, args, reply) => {
   const options = parseRead(args, true, context);
   const { keys, ids, count, again, noAck } = options;

@@ -72,6 +72,8 @@ export class WriteBatch extends Batch {
   time = 0;
   format: number = FORMAT_OF_ALL;
   readonly upkeep: Upkeep[] = [];
+  /** The state of the ReadIndex round that replaces the entry: see `../blocking/idle-batches.ts`. */
+  round: 'none' | 'begun' | 'confirmed' = 'none';
   /** Null if no client blocks inside the entry. */
   waits: EntryWaits | null = null;
   /**

@@ -44,6 +44,8 @@ export interface QueueContext extends QueueOptions {
   readonly budgets: Readonly<Record<Weight, TimeBudget>>;
   /** See `Requests.now`. */
   readonly now: () => number;
+  /** Starts a ReadIndex round. */
+  readonly readRound: (done: (isConfirmed: boolean) => void) => void;
   /** Flushes both queues: immediately, or at the end of this event-loop turn. */
   readonly flush: () => void;
   readonly scheduleFlush: () => void;

@@ -27,6 +27,7 @@ import {
   type CommandRequest,
   dropIfCancelled,
   inOneDatabase,
+  isBlocking,
   isRetry,
   isWrite,
   type Request,
@@ -35,6 +36,7 @@ import {
 import type { LockChanges } from '../slot-locks.ts';
 import { allowanceOf, encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 import { WriteSlices } from '../slices/write-slices.ts';
+import { emptyPollsOf } from '../blocking/idle-batches.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
@@ -51,13 +53,15 @@ export class WriteBatcher {
   /** Requests of clients that are already blocked. The next batch starts with them. */
   readonly #retries: CommandRequest[] = [];
   readonly #proposing = new PendingBatches<WriteBatch>();
-  /** Proposed batches that are not applied, and rejected ones after those. The first is never rejected. */
+  /** Batches that have left the queue and are not complete. The first waits for its commit or its round. */
   readonly #inFlight: WriteBatch[] = [];
   /**
    * Schedules a flush by timer. On a slow network, nothing else may trigger one until the entry in flight is
    * committed.
    */
   readonly #flushLater: () => void;
+  /** A round ends while the executor runs a batch of reads. */
+  readonly #completeSoon: () => void;
   #lastProposedIndex = 0;
   #proposedAt = 0;
   #isDiskFull = false;
@@ -82,6 +86,10 @@ export class WriteBatcher {
       () => context.admission.isShardStale,
     );
     this.#flushLater = coalesced(context.clock, context.flush, IN_FLIGHT_MS);
+    this.#completeSoon = coalesced(context.clock, () => {
+      this.#completeUnlogged();
+      context.flush();
+    });
   }
 
   get backlog(): Backlog {
@@ -151,7 +159,7 @@ export class WriteBatcher {
 
   /** Ensures that an entry with the current time is proposed. Leader only. */
   advanceTime(): void {
-    if (this.#inFlight.length > 0) return;
+    if (this.#inFlight.some(hasEntry)) return;
     this.#isEntryDue = true;
     this.#ensureBatch();
   }
@@ -193,10 +201,40 @@ export class WriteBatcher {
         this.#endSlice(batch);
         continue;
       }
+      if (this.#skipEntryIfIdle(batch)) continue;
       this.#isEntryDue = false;
       const freesSpace = admission.keepDeletions(batch, this.#context.now);
       proposer.propose(this.#proposing.add(batch), this.#encode(batch), freesSpace);
     }
+  }
+
+  /** Returns whether the batch takes a ReadIndex round instead: see `../blocking/idle-batches.ts`. */
+  #skipEntryIfIdle(batch: WriteBatch): boolean {
+    const { store, proposer, activity, readRound } = this.#context;
+    const firstWrite = batch.requests.find(isWrite);
+    if (firstWrite === undefined || !isBlocking(firstWrite)) return false;
+    if (this.#isEntryDue || batch.isBarrier || this.#proposing.size > 0 || !proposer.isLeading())
+      return false;
+    const now = this.#context.now();
+    // The applied data say nothing if an entry in flight may add an element.
+    const mayWrite = (earlier: WriteBatch): boolean =>
+      hasEntry(earlier) && emptyPollsOf(store, earlier, now) === null;
+    const polls = this.needsUpkeep(now) || this.#inFlight.some(mayWrite) ? null : emptyPollsOf(store, batch, now);
+    if (polls === null) return false;
+    for (const [request, outcome] of polls) {
+      batch.skip(request, outcome);
+      if (request.waits?.inEntry !== undefined)
+        (batch.waits ??= new EntryWaits(store, activity)).proposed(request);
+    }
+    batch.time = now;
+    batch.round = 'begun';
+    this.#inFlight.push(batch);
+    readRound((isConfirmed) => {
+      if (isConfirmed) batch.round = 'confirmed';
+      else batch.rejection = 'notLeader';
+      this.#completeSoon();
+    });
+    return true;
   }
 
   /** Returns what the batches before the next one do to the slot locks; null if they do nothing. */
@@ -358,7 +396,7 @@ export class WriteBatcher {
     this.#isDiskFull = reason === 'diskFull';
     if (this.#isDiskFull) this.#rejectOutOfOrder(batch);
     this.#inFlight.push(batch);
-    this.#completeRejected();
+    this.#completeUnlogged();
   }
 
   /**
@@ -372,11 +410,15 @@ export class WriteBatcher {
     this.#context.executor.reject(others, 'diskFull');
   }
 
-  #completeRejected(): void {
+  /** Completes the first batches, as far as they have no entry and wait for no round. */
+  #completeUnlogged(): void {
+    const { executor } = this.#context;
     for (let first = this.#inFlight[0]; first !== undefined; first = this.#inFlight[0]) {
-      if (first.rejection === null) return;
+      const { rejection, round, time } = first;
+      if (rejection === null && round !== 'confirmed') return;
       this.#inFlight.shift();
-      this.#context.executor.reject(first, first.rejection);
+      if (rejection === null) executor.runReads(first, () => time);
+      else executor.reject(first, rejection);
       this.#endSlice(first);
     }
   }
@@ -390,13 +432,18 @@ export class WriteBatcher {
    */
   applyOwn({ index, term }: Entry, now: number): boolean {
     const { activity, executor, proposer, scheduleFlush } = this.#context;
-    const batch = this.#inFlight[0];
+    const batch = this.#inFlight.find(hasEntry);
     if (batch === undefined || batch.index !== index || batch.term !== term) return false;
+    // This commit proves all that the rounds of earlier batches would.
+    for (let first = this.#inFlight[0]; first !== undefined && first !== batch; first = this.#inFlight[0]) {
+      first.round = 'confirmed';
+      this.#completeUnlogged();
+    }
     this.#inFlight.shift();
     activity.durations.commit.add(now - batch.sentAt);
     executor.runEntry(batch);
     this.#endSlice(batch);
-    this.#completeRejected();
+    this.#completeUnlogged();
     const replied = batch.requests.length - batch.lingering - (batch.waits?.unserved ?? 0);
     const expected = replied + this.#queuedRequests();
     this.#cohort.expect(expected);
@@ -428,4 +475,8 @@ export class WriteBatcher {
     for (const request of this.backlog.take()) held.add(request);
     executor.reject(held, 'notLeader');
   }
+}
+
+function hasEntry({ index }: WriteBatch): boolean {
+  return index > 0;
 }
