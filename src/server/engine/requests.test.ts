@@ -812,6 +812,21 @@ describe('blocked clients', () => {
       expect(proposals).toEqual([]);
     });
 
+    test('are logged with a script only as far as it has added elements before, but are all served', () => {
+      const push = (elements: string): void =>
+        send(`EVAL redis.call('RPUSH',KEYS[1],unpack(ARGV)) 1 k ${elements}`);
+      for (let count = 0; count < 50; count++) waits('BLPOP k 0');
+      propose();
+      push('a b');
+      propose();
+      push('c d e f g');
+      flush();
+      expect(proposed().filter((line) => /^wait|BLPOP/.test(line))).toHaveLength(2);
+      commit();
+      propose();
+      expect(blocked.size).toBe(43);
+    });
+
     test('delay the next push to their key, but no other write', () => {
       const all = [waits('BLPOP k 0'), waits('BLPOP k 0')];
       propose();

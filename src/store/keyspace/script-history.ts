@@ -10,6 +10,8 @@ export interface ScriptRuns {
   /** The steps of a run, and the steps to visit the values of its keys. High ones are forgotten gradually. */
   steps: number;
   keySteps: number;
+  /** The most elements that a run has added to lists, sorted sets and streams. */
+  addedElements: number;
 }
 
 /** A script is named by its text, its hash or its function's name. */
@@ -20,13 +22,14 @@ export class ScriptHistory {
     return this.#scripts.use(script);
   }
 
-  record(script: string, steps: number, keySteps: number): void {
+  record(script: string, steps: number, keySteps: number, addedElements: number): void {
     const known = this.#scripts.use(script);
     if (known !== undefined) {
       known.count++;
       known.steps = Math.max(steps, Math.floor(known.steps / 2));
       known.keySteps = Math.max(keySteps, Math.floor(known.keySteps / 2));
+      known.addedElements = Math.max(addedElements, known.addedElements);
     } else if (script.length < BYTES_MAX)
-      this.#scripts.add(copyOf(script), { count: 1, steps, keySteps }, script.length);
+      this.#scripts.add(copyOf(script), { count: 1, steps, keySteps, addedElements }, script.length);
   }
 }

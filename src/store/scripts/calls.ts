@@ -169,6 +169,13 @@ function allowed({ flags, write, replyVaries }: DataCommand): boolean {
   return write || replyVaries !== true;
 }
 
+/** An upper bound, for a command that can unblock clients. */
+function elementsAddedBy({ feeds, group }: DataCommand, { length }: readonly string[]): number {
+  if (feeds === 'any') return Infinity;
+  if (feeds === 'second' || group === 'stream') return 1;
+  return group === 'list' ? length - 2 : (length - 2) >> 1;
+}
+
 export class ScriptCalls implements ScriptHost {
   protocol: 2 | 3 = 2;
   readonly countsAll: boolean;
@@ -176,6 +183,8 @@ export class ScriptCalls implements ScriptHost {
   readonly followsRedis8: boolean;
   readonly stepLimit: number;
   stop: RequestStopped | null = null;
+  /** See `ScriptRuns`. */
+  addedElements = 0;
   readonly random: RedisRandom = new RedisRandom();
   readonly #finder: CommandFinder;
   readonly #context: CallContext;
@@ -250,6 +259,7 @@ export class ScriptCalls implements ScriptHost {
     if (parsed > 0 && this.#jsonBytes + parsed > JSON_BYTES_MAX) return TOO_MUCH_JSON;
     const before = databases.bytes;
     if (command.write) this.#wrote = true;
+    if (command.feeds !== undefined) this.addedElements += elementsAddedBy(command, args);
     this.#context.extraSteps = 0;
     const { left, steps } = meter;
     meter.work(commandSteps(args));

@@ -200,7 +200,7 @@ export class BlockedClients {
         if (database === null || database === queues.database)
           for (const queue of queues.of(key)) if (queue.takes !== 'nothing') take(queue, key, count);
     };
-    for (const request of requests) visitFeeds(request, visit);
+    for (const request of requests) visitFeeds(request, visit, this.#store.databases.scriptHistory);
     // A retried BLMOVE may unblock further clients, which are added during this iteration.
     for (const request of retries.values()) visitFeeds(request, visit);
     return [...retries].sort(([one], [other]) => one.arrival - other.arrival).map(([, request]) => request);

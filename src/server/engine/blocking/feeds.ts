@@ -1,6 +1,7 @@
 /** Predicts from a write's arguments which blocked clients it may unblock. */
 import { type Call, keysOf } from '../../../store/command.ts';
 import type { Request } from '../request.ts';
+import type { ScriptHistory } from '../../../store/keyspace/script-history.ts';
 
 /**
  * How many clients per key a write serves in its own entry, if its arguments don't show how many elements it
@@ -11,15 +12,27 @@ const UNKNOWN_COUNT = 256;
 /** `database`: null if it may be any. `count`: how many clients may be served. */
 export type FeedVisitor = (key: string, database: number | null, count: number) => void;
 
-export function visitFeeds(request: Request, visit: FeedVisitor): void {
-  if (request.kind === 'command') visitCall(request, request.database ?? 0, visit);
-  else if (request.kind === 'transaction') for (const call of request.calls) visitCall(call, null, visit);
+/** `scripts`: without it, any script may serve many clients. */
+export function visitFeeds(request: Request, visit: FeedVisitor, scripts?: ScriptHistory): void {
+  if (request.kind === 'command') visitCall(request, request.database ?? 0, visit, scripts);
+  else if (request.kind === 'transaction')
+    for (const call of request.calls) visitCall(call, null, visit, scripts);
 }
 
-function visitCall({ command, args }: Call, database: number | null, visit: FeedVisitor): void {
+function visitCall(
+  { command, args }: Call,
+  database: number | null,
+  visit: FeedVisitor,
+  scripts?: ScriptHistory,
+): void {
   // A few more than there are elements, because a client's retry can fail.
   if (command.feeds === 'first') visit(args[1] ?? '', database, args.length);
   else if (command.feeds === 'second') visit(args[2] ?? '', database, args.length);
-  else if (command.feeds === 'any' || (command.write && command.group === 'scripting'))
-    for (const key of keysOf(command, args)) visit(key, null, UNKNOWN_COUNT);
+  else if (command.feeds === 'any') for (const key of keysOf(command, args)) visit(key, null, UNKNOWN_COUNT);
+  else if (command.write && command.group === 'scripting') {
+    // If the script adds more than ever before, a retry in the next entry serves the other clients.
+    const runs = scripts?.runsOf(args[command.wrappedCommand === undefined ? 1 : 3] ?? '');
+    const count = Math.min(Math.max(runs?.addedElements ?? Infinity, 1), UNKNOWN_COUNT);
+    for (const key of keysOf(command, args)) visit(key, null, count);
+  }
 }
