@@ -103,9 +103,6 @@ const ROWS: Record<string, Row> = {
   },
 };
 
-/** The rows that meet the rule. The others take up to one entry for every few requests. */
-const ON_EVERY_ROUTE = new Set(['writes', 'reads', 'large replies between writes']);
-
 let sharded: Sharded;
 let main: Cluster;
 let serial = 0;
@@ -138,7 +135,7 @@ function testRoute(route: string, nodeOf: () => Promise<NodeProcess>, tag: strin
     // The first run meets unknown scripts, and any run may meet an entry of the cluster's own.
     const counts: number[] = [];
     for (let run = 0; run < 3; run++) counts.push(await countEntries(node, `${tag}${serial++}`, row));
-    expect(Math.min(...counts)).toBeLessThanOrEqual(ON_EVERY_ROUTE.has(name) ? (row.entriesMax ?? 1) : 200);
+    expect(Math.min(...counts)).toBeLessThanOrEqual(row.entriesMax ?? 1);
   });
 }
 

@@ -39,6 +39,53 @@ function apply(...args: readonly string[]): void {
   engine.blocked.applied();
 }
 
+describe('pipelined copies of a pop', () => {
+  const POPS = Array<string>(5).fill('BRPOPLPUSH k done 0');
+  const bulks = (letters: string): string[] => letters.split('').map((letter) => `$1\r\n${letter}`);
+
+  test('share the entry of the requests before them, and count as one command each', async () => {
+    redis.request('LPUSH k a b c d e f', ...POPS, 'LLEN k');
+    await redis.expect(':6', ...bulks('abcde'), ':1');
+    expect([engine.lastProposedIndex, port.statistics.commands]).toEqual([1, 7]);
+  });
+
+  test.for(['', 'ab'])('block one at a time when the elements "%s" are gone', async (letters) => {
+    for (const letter of letters) apply('LPUSH', 'k', letter);
+    redis.request(...POPS, 'SET after 1', 'LLEN k');
+    for (const letter of 'abcde') {
+      if (!letters.includes(letter)) {
+        await waiting(1);
+        expect(engine.store.peek('after')).toBeUndefined();
+        apply('LPUSH', 'k', letter);
+      }
+      await redis.expect(...bulks(letter));
+    }
+    await redis.expect('+OK', ':0');
+    expect(port.statistics.commands).toBe(7);
+  });
+
+  test('each get their own timeout or error', async () => {
+    const wrongType = '-WRONGTYPE Operation against a key holding the wrong kind of value';
+    redis.request('BLPOP k 0.01', 'BLPOP k 0.01', 'SET k 1', 'BLPOP k 0', 'BLPOP k 0', 'PING');
+    await redis.expect('*-1', '*-1', '+OK', wrongType, wrongType, '+PONG');
+  });
+
+  test('lose only one reply to CLIENT REPLY SKIP', async () => {
+    redis.request('LPUSH k a b c d e', 'CLIENT REPLY SKIP', ...POPS);
+    await redis.expect(':5', ...bulks('bcde'));
+  });
+
+  test('take nothing if their connection breaks before they are proposed', async () => {
+    engine.holding = true;
+    redis.request('LPUSH k a b', ...POPS);
+    await engine.whenOpen(6);
+    redis.socket.resetAndDestroy();
+    await until(() => port.connections.size === 0);
+    engine.settle();
+    expect(engine.store.peek('done')).toBeUndefined();
+  });
+});
+
 describe('a blocked connection', () => {
   test('is served when data arrives, and then runs the requests it sent meanwhile', async () => {
     const other = await connectTo(port);
@@ -142,8 +189,6 @@ describe('a blocked connection', () => {
     await engine.whenOpen(1);
     const [connection] = port.connections.values();
     expect(connection!.blocked).toBe(false);
-    engine.settle();
-    await engine.whenOpen(1);
     redis.socket.end();
     await expect.poll(() => connection!.inputEnded).toBe(true);
     engine.settle();

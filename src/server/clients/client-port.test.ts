@@ -122,7 +122,7 @@ describe('pipelining', () => {
     redis.request('SET a 1', 'GET a');
     await engine.whenOpen(2);
     expect(engine.hasExpedited).toBe(false);
-    redis.request('BLPOP list 0');
+    redis.request('CLIENT GETNAME');
     await arrived();
     expect(engine.hasExpedited).toBe(true);
   });

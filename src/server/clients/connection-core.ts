@@ -1,6 +1,6 @@
 /** The interfaces through which the parts of a connection use the connection and its port. */
 import type { MemoryHolder } from '../client-memory.ts';
-import type { ClientConnection, PortContext } from '../commands/context.ts';
+import type { ClientConnection, Command, PortContext } from '../commands/context.ts';
 import type { Client } from '../engine/request.ts';
 import type { RespWriter } from '../resp/writer.ts';
 import type { BackPressure } from './back-pressure.ts';
@@ -50,6 +50,10 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   endPending(): void;
   /** Called when pending requests are completed or handed back. Schedules the connection's turn. */
   onOutcome(): void;
+  /** See `RequestParser.countRepeats`. */
+  countRepeats(args: readonly string[], max: number): number;
+  /** Drops the first of those copies, which has run without being parsed. */
+  skipRepeat(command: Command): void;
   disconnect(): void;
   countMemory(): void;
 }

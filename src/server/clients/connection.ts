@@ -643,6 +643,15 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.#socket.resume();
   }
 
+  countRepeats(args: readonly string[], max: number): number {
+    return this.#parser.countRepeats(args, max);
+  }
+
+  skipRepeat(command: Command): void {
+    this.port.statistics.commands += 1;
+    this.show(command, this.#parser.next() ?? []);
+  }
+
   /** Whether the next request may be dispatched. A postponed request is the next one. */
   get #mayDispatch(): boolean {
     if (this.closing) return false;

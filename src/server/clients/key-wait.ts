@@ -1,19 +1,24 @@
 /**
- * Blocking commands, such as BLPOP. Such a command is submitted once all earlier requests have their replies,
- * and no later request is parsed until it has its own. `engine/blocking/blocked-clients.ts` holds the queues
- * of blocked clients, and `locks/lock-waits.ts` those that wait for a lock.
+ * Blocking commands, such as BLPOP. No later request is parsed until such a command has its reply.
+ * `engine/blocking/blocked-clients.ts` holds the queues of blocked clients, and `locks/lock-waits.ts` those that
+ * wait for a lock.
+ *
+ * A pop shares the commit of the requests before it. So do exact copies of it that follow in the input, as a
+ * *burst*. They are interchangeable: those that find data count as the first ones, and the others stay
+ * unparsed.
  */
 import { type DataCommand, keysOf, type Watch } from '../../store/command.ts';
 import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import type { Wait } from '../../store/context.ts';
 import { type Ending, type Waiter, waiterBytes } from '../engine/blocking/blocked-clients.ts';
-import type { Blocked } from '../engine/outcome.ts';
+import { type Blocked, CANCELLED } from '../engine/outcome.ts';
 import type { CommandRequest, Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
 import { lockWaiterBytes } from '../locks/lock-waiter.ts';
 import { routeInShard, servesOnFollower } from '../routing/router.ts';
 import type { PipelinedConnection } from './pipeline.ts';
 import { remoteWaitRoute } from './slots.ts';
+import { mayBeSlow } from '../../store/estimate.ts';
 
 const WHAT = 'a blocked command';
 /**
@@ -21,6 +26,7 @@ const WHAT = 'a blocked command';
  * dropped if its client has gone. Until then, a client that has half-closed gets the available data.
  */
 const DELAYED_MS = 1000;
+const BURST_MAX = 1024;
 
 export class KeyWait {
   readonly #connection: PipelinedConnection;
@@ -28,6 +34,11 @@ export class KeyWait {
    * `held`: the command is not submitted yet. `submitted`: it may be blocked by now.
    */
   #state: 'none' | 'held' | 'submitted' = 'none';
+  /** The number of copies that are submitted, and of those that have found nothing. */
+  #copies = 1;
+  #misses = 0;
+  /** The length of the next burst at most. It starts again at 1 when a burst has emptied the queue. */
+  #burstMax = BURST_MAX;
   /** The command in progress, as the client sent it. */
   #request: CommandRequest | null = null;
   /** The pending request, while it is blocked on a key. */
@@ -44,9 +55,9 @@ export class KeyWait {
     return this.#state !== 'none';
   }
 
-  /** Whether that command is submitted, so that everything before it has run. */
+  /** Whether that command is submitted, and everything before it has run. */
   get begun(): boolean {
-    return this.#state === 'submitted';
+    return this.#state === 'submitted' && this.#connection.pipeline.length <= this.#copies;
   }
 
   /** The keys that the client is blocked on. */
@@ -56,42 +67,62 @@ export class KeyWait {
   }
 
   run(command: DataCommand, args: readonly string[]): void {
-    const { pipeline, backPressure, database } = this.#connection;
+    const { pipeline } = this.#connection;
     const isLock = command.group === 'lock';
     // Checked in advance, because a lease that has joined the queue stays there after an error.
     const error = isLock ? this.#connection.stateRejection(lockWaiterBytes(args), WHAT) : null;
     if (error !== null) return pipeline.respondWithError(error);
     this.#state = 'held';
-    pipeline.whenIdle(() => {
-      const { port } = this.#connection;
-      const delayedAt = port.monotonic() + DELAYED_MS;
-      const waits: Waits = {
-        again: false,
-        inEntry: command.write && !isLock ? [] : undefined,
-        mayLinger: isLock,
-        starts: () => port.monotonic() < delayedAt || !this.#disconnectIfClosing(),
-      };
-      const request: CommandRequest = {
-        kind: 'command',
-        client: this.#connection,
-        database,
-        command,
-        args,
-        once: null,
-        waits,
-      };
-      this.#state = 'submitted';
-      this.#request = request;
-      pipeline.add(isLock ? { ...request, args: queuedLock(args) } : request, command.write);
-      backPressure.hold();
-    });
+    if (isLock || !command.write) return pipeline.whenIdle(() => this.#submit(command, args, 1));
+    // A pop that may be slow takes a count, and so needs no burst.
+    const mayBurst = !pipeline.isMuted && !mayBeSlow({ command, args });
+    const repeats = mayBurst ? this.#connection.countRepeats(args, this.#burstMax) : 0;
+    const copies = Math.min(1 + repeats, this.#burstMax);
+    this.#burstMax = repeats === 0 ? BURST_MAX : Math.min(2 * this.#burstMax, BURST_MAX);
+    this.#submit(command, args, copies);
+  }
+
+  #submit(command: DataCommand, args: readonly string[], copies: number): void {
+    const client = this.#connection;
+    const { port, pipeline, backPressure, database } = client;
+    const isLock = command.group === 'lock';
+    const delayedAt = port.monotonic() + DELAYED_MS;
+    const waits: Waits = {
+      again: false,
+      inEntry: command.write && !isLock && copies === 1 ? [] : undefined,
+      mayLinger: isLock,
+      starts: () => {
+        const isDelayed = this.begun && port.monotonic() >= delayedAt;
+        return !((isDelayed || this.#ending === CANCELLED) && this.#disconnectIfClosing());
+      },
+    };
+    const request: CommandRequest = { kind: 'command', client, database, command, args, once: null, waits };
+    this.#state = 'submitted';
+    this.#request = request;
+    this.#copies = copies;
+    this.#misses = 0;
+    pipeline.add(isLock ? { ...request, args: queuedLock(args) } : request, command.write);
+    for (let copy = 1; copy < copies; copy++) pipeline.add({ ...request }, true);
+    backPressure.hold(copies === 1 ? undefined : () => this.#endBurst(request));
+  }
+
+  #endBurst({ command, args }: CommandRequest): void {
+    const replies = this.#copies - this.#misses;
+    if (replies === 0 && !this.#connection.closing) return this.#submit(command, args, 1);
+    for (let copy = 1; copy < replies; copy++) this.#connection.skipRepeat(command);
+    this.#copies = 1;
+    this.onReplied();
   }
 
   /** Called when the command has nothing to return yet. */
   block({ wait, seen }: Blocked): void {
     const request = this.#request;
     if (request === null || wait === null) throw new Error('a request was blocked that cannot wait');
-    if (this.#disconnectIfClosing()) this.#connection.endPending();
+    // The requests before this one have their replies.
+    this.#connection.tracker?.onReplied();
+    if (this.#copies > 1 || this.#burstMax < BURST_MAX) this.#burstMax = 1;
+    if (this.#copies > 1) this.#misses++;
+    if (this.#copies > 1 || this.#disconnectIfClosing()) this.#connection.endPending();
     else if (request.command.group === 'lock') this.#waitForLock(request, seen);
     else this.#wait(request, wait, seen);
   }
@@ -153,7 +184,7 @@ export class KeyWait {
   onReplied(): void {
     this.waiter = null;
     // A command that was deferred is buffered again.
-    if (this.#state !== 'submitted' || this.#connection.pipeline.hasBuffered) return;
+    if (this.#state !== 'submitted' || this.#copies > 1 || this.#connection.pipeline.hasBuffered) return;
     this.#request = null;
     this.#state = 'none';
     this.#ending = null;

@@ -98,7 +98,7 @@ export class Pipeline implements GroupOwner<Request> {
   /** The writer for the next reply. */
   get reply(): ReplyWriter {
     if (this.#group.isCut) this.#group.rejectOvertaken();
-    return this.#muted === 'all' || this.#muted === 'this' ? noReply : this.#connection.writer;
+    return this.isMuted ? noReply : this.#connection.writer;
   }
 
   /** Returns the memory of the parsed requests. The count restarts when all of them are complete. */
@@ -112,6 +112,10 @@ export class Pipeline implements GroupOwner<Request> {
   /** False after `CLIENT REPLY OFF`, unless a command is waiting that may turn the replies on again. */
   get expectsReplies(): boolean {
     return this.#muted !== 'all' || this.#connection.backPressure.holdsCommand;
+  }
+
+  get isMuted(): boolean {
+    return this.#muted === 'all' || this.#muted === 'this';
   }
 
   mute(which: 'none' | 'all' | 'next'): void {

@@ -70,6 +70,10 @@ export function argumentHeapBytes(length: number): number {
  */
 export type MemoryCheck = (bytes: number, heapBytes: number) => string | null;
 
+function encoded(args: readonly string[]): string {
+  return `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join('')}`;
+}
+
 /** Splits the bytes of one connection into requests: `push` a chunk, then `next` until it is null. */
 export class RequestParser {
   /** True while the client still has to authenticate, during which much smaller limits apply. */
@@ -161,6 +165,18 @@ export class RequestParser {
   /** Copies the unparsed bytes of the last chunk, so that the caller can use the chunk again. */
   release(): void {
     if (this.#borrowed) this.#own(this.#at === this.#end ? EMPTY : Buffer.from(this.#rest));
+  }
+
+  /** Returns how many exact copies of the request that `next` has just returned follow it, up to `max`. */
+  countRepeats(args: readonly string[], max: number): number {
+    if (this.#at === this.#end) return 0;
+    const text = encoded(args);
+    let count = 0;
+    for (let end = this.#at + text.length; count < max && end <= this.#end; end += text.length) {
+      if (this.#buffer.latin1Slice(end - text.length, end) !== text) break;
+      count++;
+    }
+    return count;
   }
 
   get #rest(): Buffer {

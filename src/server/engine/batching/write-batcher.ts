@@ -219,7 +219,8 @@ export class WriteBatcher {
     // The applied data say nothing if an entry in flight may add an element.
     const mayWrite = (earlier: WriteBatch): boolean =>
       hasEntry(earlier) && emptyPollsOf(store, earlier, now) === null;
-    const polls = this.needsUpkeep(now) || this.#inFlight.some(mayWrite) ? null : emptyPollsOf(store, batch, now);
+    const polls =
+      this.needsUpkeep(now) || this.#inFlight.some(mayWrite) ? null : emptyPollsOf(store, batch, now);
     if (polls === null) return false;
     for (const [request, outcome] of polls) {
       batch.skip(request, outcome);
