@@ -104,6 +104,8 @@ export interface Config {
   readonly databases: number;
   /** Whether reads run on the node that receives them, without a READONLY before them. */
   readonly followerReads: boolean;
+  /** Whether a proxy keeps the order of a connection's requests only within each slot. */
+  readonly relaxedOrder: boolean;
   /** Only changes the defaults of other settings: see {@link Setting.defaultWith}. */
   readonly standalone: boolean;
   /** Whether a follower forwards requests to the leader, and reports itself as a primary. */
@@ -481,6 +483,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     argument: null,
     description:
       'Run reads on the node that receives them, as after READONLY. Reads stay linearizable: a follower asks the leader how current its data must be.',
+    default: 'false',
+    read: readSwitch,
+  },
+  relaxedOrder: {
+    flag: 'relaxed-order',
+    argument: null,
+    description:
+      'With --proxy and several shards: send the pipelined requests of a connection to all shards concurrently. They then take effect in order only within each hash slot, as with a cluster client.',
     default: 'false',
     read: readSwitch,
   },

@@ -664,6 +664,7 @@ class Server {
       tlsPort: this.#config.tlsPort,
       maxRequestBytes,
       followerReads,
+      relaxedOrder: this.#config.relaxedOrder,
       router,
       lockWaits: new LockWaits({
         engine,

@@ -108,7 +108,8 @@ let main: Cluster;
 let serial = 0;
 
 beforeAll(async () => {
-  sharded = new Sharded(...(await Promise.all([2, 1].map((size) => Cluster.start(size, ['--proxy'])))));
+  const clusters = [Cluster.start(2, ['--proxy']), Cluster.start(1, ['--proxy', '--relaxed-order'])];
+  sharded = new Sharded(...(await Promise.all(clusters)));
   main = sharded.shards.get('main')!;
 });
 afterAll(() => sharded.stop());
@@ -129,9 +130,9 @@ async function countEntries(node: NodeProcess, key: string, row: Row): Promise<n
   return (await entriesOfAllShards()) - before;
 }
 
-function testRoute(route: string, nodeOf: () => Promise<NodeProcess>, tag: string): void {
-  test.for(Object.keys(ROWS))(`${route}: %s`, async (name) => {
-    const [row, node] = [ROWS[name]!, await nodeOf()];
+function testRoute(route: string, nodeOf: () => Promise<NodeProcess>, tag: string, rows = ROWS): void {
+  test.for(Object.keys(rows))(`${route}: %s`, async (name) => {
+    const [row, node] = [rows[name]!, await nodeOf()];
     // The first run meets unknown scripts, and any run may meet an entry of the cluster's own.
     const counts: number[] = [];
     for (let run = 0; run < 3; run++) counts.push(await countEntries(node, `${tag}${serial++}`, row));
@@ -152,4 +153,12 @@ describe('two shards', () => {
   testRoute('own shard, at its leader', () => main.leader(), NEAR);
   testRoute('own shard, at a follower', () => main.follower(), NEAR);
   testRoute('other shard', () => main.follower(), FAR);
+
+  const inBothShards = ({ step }: Row): Row => ({
+    step: (key, n) => [...step(NEAR + key, n), ...step(FAR + key, n)],
+    entriesMax: 2,
+  });
+  const names = ['writes', 'reads between writes', 'transactions', 'short scripts of several kinds'];
+  const rows = Object.fromEntries(names.map((name) => [name, inBothShards(ROWS[name]!)]));
+  testRoute('both shards, with relaxed order', () => sharded.leader('s2'), '', rows);
 });

@@ -32,6 +32,17 @@ const UNSUPPORTED: Readonly<Record<Unsupported, readonly [problem: string, repai
   ],
 };
 
+/** The nodes cannot see whether an application relies on this order, so the choice is only explained. */
+const ORDER_AT_PROXIES: readonly string[] = [
+  'Order of requests at nodes with --proxy:',
+  "  By default, a connection's requests take effect in order, which costs a commit at each change of shard.",
+  '  That slows down pipelines, and clients that share one connection, as ioredis and Lettuce do.',
+  '  With --relaxed-order, all shards work concurrently, and only the requests of one slot keep their order.',
+  '  Use it unless your application sends a request that depends on another key before it has that reply,',
+  '  as in a pipeline of SET job and LPUSH queue. Such code needs MULTI, a hash tag, or to await the reply.',
+  '',
+];
+
 /** The reports of all nodes, added up. */
 export interface Findings {
   /**
@@ -53,7 +64,12 @@ export async function check(target: ClusterTarget, flags: ShardFlags): Promise<v
   const findings = findingsOf(nodes);
   const status = await shardsOf(target);
   const next = nextSteps(findings, status);
-  print(flags, { ...findings, next }, [...linesOf(findings), 'What to do:', ...indented(next)]);
+  print(flags, { ...findings, next }, [
+    ...linesOf(findings),
+    ...ORDER_AT_PROXIES,
+    'What to do:',
+    ...indented(next),
+  ]);
   const { total, unsupported, plainClients, silent } = findings;
   if (total + unsupported.length + plainClients.length + silent.length > 0) process.exitCode = HEALTH.warning;
 }

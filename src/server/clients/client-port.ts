@@ -90,6 +90,8 @@ export interface ClientPortOptions {
   readonly hasSentinel?: boolean;
   /** See {@link PortSettings.unknownOutcome}. */
   readonly unknownOutcome?: UnknownOutcome;
+  /** See {@link PortSettings.relaxedOrder}. */
+  readonly relaxedOrder?: boolean;
   readonly logger: Logger;
   /** Called when a client has asked this node to shut down. */
   readonly onShutDown?: () => void;
@@ -142,7 +144,12 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   constructor(options: ClientPortOptions) {
     const { engine, host, port, users, maxClients, maxRequestBytes, followerReads } = options;
-    const { unknownOutcome = 'error', tls = null, bursts = new AcceptBursts() } = options;
+    const {
+      unknownOutcome = 'error',
+      relaxedOrder = false,
+      tls = null,
+      bursts = new AcceptBursts(),
+    } = options;
     this.#bursts = bursts;
     this.#listener = new Listener({
       host,
@@ -168,7 +175,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.tracking = new Tracking(engine.events, this.connections, this.memory);
     this.#listenToStore();
     this.#nodeId = engine.status().id;
-    this.settings = { host, port, maxClients, maxRequestBytes, followerReads, unknownOutcome };
+    this.settings = { host, port, maxClients, maxRequestBytes, followerReads, unknownOutcome, relaxedOrder };
     this.statistics = {
       startedAt: this.monotonic(),
       connections: 0,

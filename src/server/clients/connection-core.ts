@@ -1,13 +1,14 @@
 /** The interfaces through which the parts of a connection use the connection and its port. */
 import type { MemoryHolder } from '../client-memory.ts';
 import type { ClientConnection, Command, PortContext } from '../commands/context.ts';
-import type { Client } from '../engine/request.ts';
+import type { Client, Request } from '../engine/request.ts';
 import type { RespWriter } from '../resp/writer.ts';
 import type { BackPressure } from './back-pressure.ts';
 import type { ByUser } from './by-user.ts';
 import type { LocalSlices } from './local-slices.ts';
 import type { Totals } from './totals.ts';
 import type { Transaction } from './transaction.ts';
+import type { Outcome } from '../engine/outcome.ts';
 
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner<C> extends PortContext {
@@ -46,6 +47,8 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   readonly inputEnded: boolean;
   readonly closed: boolean;
   heldUntil: number;
+  /** Acts on the final outcome of the request whose turn it is. */
+  applyOutcome(request: Request, outcome: Outcome): void;
   /** Counts the oldest pending request as completed. */
   endPending(): void;
   /** Called when pending requests are completed or handed back. Schedules the connection's turn. */

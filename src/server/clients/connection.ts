@@ -30,7 +30,7 @@ import type { ReplyWriter } from '../../store/reply.ts';
 import type { Command, LocalCommand, ClientConnection, ReplicaRequest } from '../commands/context.ts';
 import type { Ending } from '../engine/blocking/blocked-clients.ts';
 import { CANCELLED, LOST, type Outcome } from '../engine/outcome.ts';
-import type { Client, FlowControl, Request, RequestGroup } from '../engine/request.ts';
+import type { Client, FlowControl, ReorderBuffer, Request, RequestGroup } from '../engine/request.ts';
 import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
@@ -194,6 +194,12 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   complete(request: Request, outcome: Outcome): void {
+    if (outcome.kind === 'blocked') return this.keyWait.block(outcome);
+    this.applyOutcome(request, outcome);
+    this.endPending();
+  }
+
+  applyOutcome(request: Request, outcome: Outcome): void {
     switch (outcome.kind) {
       case 'replied':
         if (outcome.allocatedBytes > 0) this.#countAllocated(outcome.allocatedBytes);
@@ -201,8 +207,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       case 'watched':
         this.transaction.watch(outcome.watches, request.database ?? 0);
         break;
-      case 'blocked':
-        return this.keyWait.block(outcome);
       case 'notRun':
         this.pipeline.replyIfNotRun(request)(this.reply);
         break;
@@ -213,12 +217,12 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       case 'lost':
         this.disconnect();
         break;
+      case 'blocked':
       case 'cancelled':
         break;
       default:
         outcome satisfies never;
     }
-    this.endPending();
   }
 
   endPending(): void {
@@ -234,6 +238,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   isCongested(read: Request | null): boolean {
     return read === null ? this.backPressure.congested : this.pipeline.mustDefer(read);
+  }
+
+  get reorderBuffer(): ReorderBuffer | null {
+    return this.port.settings.relaxedOrder ? this.pipeline : null;
   }
 
   get replyLimit(): FetchedReplies {
@@ -514,7 +522,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get heldBytes(): number {
     if (this.closed || this.noEvict) return 0;
-    return this.outputBytes - this.sharedBytes + this.#pushBytes + this.inputBytes + this.queuedBytes;
+    const replyBytes = this.outputBytes - this.sharedBytes + this.pipeline.earlyBytes;
+    return replyBytes + this.#pushBytes + this.inputBytes + this.queuedBytes;
   }
 
   #countAllocated(bytes: number): void {
@@ -535,7 +544,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   get holds(): string {
-    return this.outputBytes + this.#pushBytes > this.inputBytes + this.queuedBytes
+    return this.outputBytes + this.pipeline.earlyBytes + this.#pushBytes > this.inputBytes + this.queuedBytes
       ? 'replies and messages that the client does not read'
       : 'a request or transaction that the client does not finish';
   }

@@ -1,7 +1,7 @@
 /**
  * Blocking commands, such as BLPOP. No later request is parsed until such a command has its reply.
- * `engine/blocking/blocked-clients.ts` holds the queues of blocked clients, and `locks/lock-waits.ts` those that
- * wait for a lock.
+ * `engine/blocking/blocked-clients.ts` holds the queues of blocked clients, and `locks/lock-waits.ts` those
+ * that wait for a lock.
  *
  * A pop shares the commit of the requests before it. So do exact copies of it that follow in the input, as a
  * *burst*. They are interchangeable: those that find data count as the first ones, and the others stay

@@ -12,8 +12,8 @@ import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { submitNoop } from '../engine/read-round.ts';
-import type { NotRun } from '../engine/outcome.ts';
-import { isWrite, type Request, type RequestGroup } from '../engine/request.ts';
+import { type NotRun, type Outcome, writeCopiedReply } from '../engine/outcome.ts';
+import { isWrite, type ReorderBuffer, type Request, type RequestGroup } from '../engine/request.ts';
 import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
 import { isRemote, type Route } from '../routing/router.ts';
 import { PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX } from './back-pressure.ts';
@@ -33,7 +33,9 @@ export interface PipelinedConnection extends ConnectionCore {
   readonly keyWait: { onReplied(): void };
 }
 
-export class Pipeline implements GroupOwner<Request> {
+export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
+  /** The memory of the replies that have arrived before their turn. */
+  earlyBytes = 0;
   readonly #connection: PipelinedConnection;
   readonly #replies = new ReplyOrder();
   #group: RequestGroup = new Group<Request>(this);
@@ -256,6 +258,33 @@ export class Pipeline implements GroupOwner<Request> {
   /** Call when the first pending request has its reply. */
   countCompleted(): void {
     this.#replies.advance();
+    this.#endPending();
+  }
+
+  get takesEarlyReplies(): boolean {
+    return this.earlyBytes <= CLIENT_REPLY_BYTES && !this.#connection.port.memory.crowded;
+  }
+
+  pendingPositions(count: number): number[] {
+    return this.#replies.unknownPositions(count);
+  }
+
+  completeAt(position: number, request: Request, outcome: Outcome, encoded: Uint8Array): void {
+    const connection = this.#connection;
+    this.earlyBytes += encoded.length;
+    this.#replies.set(position, (reply) => {
+      this.earlyBytes -= encoded.length;
+      connection.applyOutcome(
+        request,
+        outcome.kind === 'replied' ? writeCopiedReply(reply, encoded, false) : outcome,
+      );
+    });
+    this.#endPending();
+    connection.port.memory.count(connection);
+    connection.onOutcome();
+  }
+
+  #endPending(): void {
     this.#completed++;
     this.#writeKnownReplies();
     if (--this.#pending === 0) this.#endGroup();
@@ -305,7 +334,7 @@ export class Pipeline implements GroupOwner<Request> {
     const isFinal = isRemote(this.#route);
     if (proxy && !isFinal) return requests;
     const rest: Request[] = [];
-    this.#replies.unknownPositions(requests.length).forEach((position, at) => {
+    this.pendingPositions(requests.length).forEach((position, at) => {
       const request = requests[at] as Request;
       const slot = redirectSlotOf(request);
       // Without a key there is nothing to redirect by, and later requests follow such a one to the leader.

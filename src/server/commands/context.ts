@@ -176,6 +176,8 @@ export interface PortSettings {
   readonly followerReads: boolean;
   /** How a client learns that a write's outcome is unknown: by `-UNKNOWN`, or by a disconnect. */
   readonly unknownOutcome: UnknownOutcome;
+  /** Whether a proxy keeps the order of a connection's requests only within each slot. */
+  readonly relaxedOrder: boolean;
   readonly maxClients: number;
   readonly maxRequestBytes: number;
 }

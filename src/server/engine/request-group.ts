@@ -146,6 +146,11 @@ export class Group<R extends Member<R>> {
     request.client.complete(request, outcome);
   }
 
+  /** Removes requests that were completed out of order. None may be in progress. */
+  remove(completed: ReadonlySet<R>): void {
+    this.#requests = this.#requests.filter((request) => request === null || !completed.has(request));
+  }
+
   /** Hands back all requests that are not completed. None of them may have run, or run later. */
   handBack(why: NotRun): void {
     const requests = this.#requests.splice(this.#firstPending) as R[];

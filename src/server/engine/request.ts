@@ -70,6 +70,18 @@ export interface FlowControl {
    * on this node, which may also have to wait for memory.
    */
   isCongested(read: Request | null): boolean;
+  /** Set if the client's requests for different shards may run in any order. */
+  readonly reorderBuffer?: ReorderBuffer | null;
+}
+
+/** Keeps the replies that arrive before their turn: see `shards/proxy/relaxed-order.ts`. */
+export interface ReorderBuffer {
+  /** False while there is no memory for more. */
+  readonly takesEarlyReplies: boolean;
+  /** Returns where the replies to the first `count` pending requests belong. */
+  pendingPositions(count: number): readonly number[];
+  /** Replaces `Client.complete`. `reply`: encoded; empty unless the outcome is `replied`. */
+  completeAt(position: number, request: Request, outcome: Outcome, reply: Uint8Array): void;
 }
 
 /** See `request-group.ts`. */

@@ -29,8 +29,9 @@ class SlowClient {
   #read = 0;
   #idle = (): void => {};
 
-  constructor(node: SimNode, lines: readonly string[]) {
+  constructor(node: SimNode, lines: readonly string[], relaxedOrder = false) {
     const client: PipelinedClient = (this.#client = new PipelinedClient(node, {
+      relaxedOrder,
       unreadBytes: () => client.writer.replies.slice(this.#read).join('').length,
       onProgress: () => {
         client.backPressure.awaitReservation(this.replyLimit.withheldBytes > 0);
@@ -105,6 +106,18 @@ describe('a client that does not read gets few replies, and later all of them in
       expect(client.replies.length).toBeLessThanOrEqual(3);
       await client.readAll();
       expect(client.replies).toEqual(Array.from({ length: 20 }, (_, at) => [VALUE_BYTES + 1, at + 1]).flat());
+    }));
+
+  test('with relaxed order, in which each write runs once', () =>
+    withValues(async (story, fetched) => {
+      const lines = repeat(20, `get ${FAR}`, `get ${NEAR}`, `incr ${LOW}n`, `incr ${HIGH}n`);
+      const client = new SlowClient(story.node('main'), lines, true);
+      await client.read();
+      expect(fetched()).toBeLessThan(3 * VALUE_BYTES);
+      expect(Number(await story.send('main', `get ${LOW}n`))).toBeLessThan(2);
+      await client.readAll();
+      const expected = Array.from({ length: 20 }, (_, at) => [VALUE_BYTES + 1, VALUE_BYTES, at + 1, at + 1]);
+      expect(client.replies).toEqual(expected.flat());
     }));
 
   test('of requests across shards', () =>

@@ -153,6 +153,7 @@ export function callAt(
   node: SimNode,
   way: Routing,
   asks: readonly RequestFactory[],
+  relaxedOrder: boolean = false,
 ): Promise<{ outcomes: Outcome[]; slot: number }> {
   return new Promise((resolve) => {
     const repeated = new Set<number>();
@@ -211,7 +212,7 @@ export function callAt(
       permitted: (request: Request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
     };
     const unreadBytes = (): number => (readsSlowly && recorder.replies.length > readReplies ? Infinity : 0);
-    const options = { identity, onCompleted, onProgress, onBlocked, unreadBytes };
+    const options = { identity, relaxedOrder, onCompleted, onProgress, onBlocked, unreadBytes };
     const proxied = way === 'proxy' ? new PipelinedClient(node, options) : null;
     const recorder: Recorder = proxied?.writer ?? new Recorder();
     const client: Client = proxied ?? {

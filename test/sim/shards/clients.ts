@@ -375,19 +375,21 @@ export class Clients {
     const asks = steps.map(({ ledger: { key, database }, token }) =>
       command(token === null ? ['get', key] : ['append', key, token], database),
     );
-    const sent = callAt(this.#world, this.#world.anyNode(), 'proxy', asks);
+    const isRelaxed = random.chance(0.25);
+    const sent = callAt(this.#world, this.#world.anyNode(), 'proxy', asks, isRelaxed);
     // A pipeline of only reads needs concurrent writers, because otherwise the replies would not reveal the
     // order of the reads.
     const writers = writeShare > 0 || apart.length === 0 ? [] : two.map((ledger) => this.#appendSome(ledger));
     const [{ outcomes }] = await Promise.all([sent, ...writers]);
-    this.#world.order.record(
-      steps.flatMap(({ ledger, token }, at) => {
-        const outcome = outcomes[at]!;
-        if (outcome.kind !== 'reply') return [];
-        const isWrite = token !== null;
-        return { ledger, isWrite, length: isWrite ? Number(outcome.reply) : textOf(outcome).length };
-      }),
-    );
+    const observed = steps.flatMap(({ ledger, token }, at) => {
+      const outcome = outcomes[at]!;
+      if (outcome.kind !== 'reply') return [];
+      const isWrite = token !== null;
+      return { ledger, isWrite, length: isWrite ? Number(outcome.reply) : textOf(outcome).length };
+    });
+    // With relaxed order, only the requests of one slot take effect in order.
+    for (const ordered of Map.groupBy(observed, ({ ledger }) => isRelaxed && ledger.key).values())
+      this.#world.order.record(ordered);
     steps.forEach(({ ledger, token }, at) => {
       const [outcome, before] = [outcomes[at]!, lengths.get(ledger)!];
       if (token !== null) ledger.wrote(token, before, this.#endOf(outcome));

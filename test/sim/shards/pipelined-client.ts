@@ -23,6 +23,7 @@ export const REFUSED = 'refused';
 
 export interface PipelinedClientOptions {
   readonly identity?: ClientIdentity;
+  readonly relaxedOrder?: boolean;
   /** Called when replies may have been written, or requests handed back. */
   onProgress?(): void;
   /** Called when a request has its reply. */
@@ -68,6 +69,10 @@ export class PipelinedClient implements Client, FlowControl {
 
   get group(): RequestGroup {
     return this.pipeline.group;
+  }
+
+  get reorderBuffer(): Pipeline | null {
+    return this.#options.relaxedOrder === true ? this.pipeline : null;
   }
 
   isCongested(read: Request | null): boolean {

@@ -1,7 +1,8 @@
 /** Tests pipelines that keep changing shards at a proxy. Times are virtual. */
-import { expect, test } from 'vitest';
-import { command } from './caller.ts';
-import { HIGH, LOW, runSharded } from './scripted.ts';
+import { describe, expect, test } from 'vitest';
+import { callAt, command } from './caller.ts';
+import { HIGH, LOW, runSharded, type Story } from './scripted.ts';
+import { sha1 } from '../../../src/store/scripts/sha1.ts';
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 /** Commands that alternate between the two shards. */
@@ -57,3 +58,46 @@ test('no client sees a later write of a pipeline and then misses an earlier one'
     };
     await Promise.all([write(), read('main'), read('s2')]);
   }));
+
+describe('with relaxed order', () => {
+  async function send(story: Story, ...lines: string[]): Promise<unknown[]> {
+    const asks = lines.map((line) => command(line.split(' ')));
+    const { outcomes } = await callAt(story.world, story.node('main'), 'proxy', asks, true);
+    return outcomes.map((outcome) => (outcome.kind === 'reply' ? outcome.reply : outcome.kind));
+  }
+
+  test.for([
+    [`get ${LOW}x`, '1'],
+    ['publish channel news', null],
+    [`spublish ${LOW} news`, null],
+    [`mget ${LOW}x b1`, null],
+    [`kvorum.unlock ${LOW}lock 1`, null],
+  ] as const)(
+    'behind a write to a shard that is down and "%s", a write leaves the value %s',
+    ([line, value]) =>
+      runSharded(2, async (story) => {
+        story.stop('s2', 60_000);
+        void send(story, `incr ${HIGH}`, line, `incr ${LOW}`, ...Array<string>(3).fill(`get ${LOW}`));
+        await story.sleep(500);
+        expect(await story.send('main', `get ${LOW}`)).toEqual([value]);
+      }),
+  );
+
+  test('the errors of a shard that is down keep their places among the replies', () =>
+    runSharded(2, async (story) => {
+      story.stop('s2', 60_000);
+      expect(await send(story, ...alternating(4, (key) => `incr ${key}`))).toEqual([
+        'refused',
+        1,
+        'refused',
+        1,
+      ]);
+    }));
+
+  test('EVALSHA finds the script of an earlier EVAL in another shard', () =>
+    runSharded(2, async (story) => {
+      const calls = Array<string>(3).fill(`evalsha ${sha1('return(7)')} 1 ${LOW}`);
+      story.stop('s2', 300);
+      expect(await send(story, `eval return(7) 1 ${HIGH}`, ...calls)).toEqual([7, 7, 7, 7]);
+    }));
+});

@@ -6,6 +6,7 @@
  * next shard's batch is sent once they have their replies. Reads that keep changing shards are combined
  * instead; see `combined-reads.ts`. A request with slots in several shards runs alone: see
  * `../transactions/`.
+ * For `--relaxed-order`, see `relaxed-order.ts`.
  *
  * If a client does not read its replies, the rest of its group is handed back.
  */
@@ -52,6 +53,7 @@ import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
 import { watchAcrossShards } from './watch-across.ts';
 import { keySlot } from '../../../store/slots/slot.ts';
+import { runConcurrently, untilBarrier } from './relaxed-order.ts';
 
 const footprint = new Footprint();
 
@@ -168,6 +170,8 @@ export class ShardProxy {
     }
     const fanOut = first.kind === 'command' ? this.#parts.fanOut.of(first, isProxied)?.(first) : undefined;
     if (fanOut !== undefined) return served.complete(await fanOut);
+    const concurrent = this.#startConcurrently(served);
+    if (concurrent !== null) return void (served.isPostponed = await concurrent);
     const combined = this.#combinedReadOf(served);
     if (combined !== null) return this.#runCombined(served, combined);
     const shard = this.#shardOf(first);
@@ -239,6 +243,18 @@ export class ShardProxy {
       requests.push(request);
     }
     return requests;
+  }
+
+  /** Returns null unless the first requests may run in several shards at once. */
+  #startConcurrently(served: ServedGroup): Promise<boolean> | null {
+    const { group, flowControl, isProxied } = served;
+    const buffer = flowControl?.reorderBuffer;
+    // A reservation covers only the next reply.
+    if (!isProxied || buffer?.takesEarlyReplies !== true || flowControl?.replyLimit?.isGranted === true)
+      return null;
+    const shards = this.#requestsFrom(served, 0, untilBarrier()).map(this.#shardOf);
+    if (shards.every((shard) => shard === shards[0])) return null;
+    return runConcurrently(group, shards, buffer, { submit: (part) => this.submit(part, true) });
   }
 
   #combinedReadOf({ group, isProxied, completed, combinesFrom }: ServedGroup): CombinedRead | null {
