@@ -153,7 +153,9 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   /** `write`: whether the request goes through the log. */
   add(request: Request, write: boolean): void {
     this.#replies.add();
-    this.#buffered.push(request);
+    // A push to an empty array would allocate room for 17.
+    if (this.#buffered.length === 0) this.#buffered = [request];
+    else this.#buffered.push(request);
     if (write) this.#hasBufferedWrites = true;
   }
 

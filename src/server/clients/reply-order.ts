@@ -18,7 +18,7 @@ export class ReplyOrder {
 
   /** Returns the position of a new reply. */
   add(): number {
-    if (this.length === 0) this.#first = this.#end = 0;
+    if (this.#first === this.#end) this.#first = this.#end = 0;
     return this.#end++;
   }
 
@@ -41,9 +41,11 @@ export class ReplyOrder {
 
   /** Removes the first reply and returns it, if it is known. */
   takeKnown(): KnownReply | undefined {
-    const reply = this.#known?.get(this.#first);
-    if (reply !== undefined) this.#known?.delete(this.#first++);
-    if (this.length === 0) this.#known = null;
+    const known = this.#known;
+    if (known === null) return undefined;
+    const reply = known.get(this.#first);
+    if (reply !== undefined) known.delete(this.#first++);
+    if (known.size === 0) this.#known = null;
     return reply;
   }
 }

@@ -126,10 +126,10 @@ export class Group<R extends Member<R>> {
       this.isCut = true;
       this.#firstInProgress++;
     } else {
-      this.rejectOvertaken();
+      if (this.isCut) this.rejectOvertaken();
       this.complete(outcome, request);
     }
-    if (!this.isOpen) this.#handBackIfDone();
+    if (this.isCut || this.#isClosed) this.#handBackIfDone();
   }
 
   /** Call before a reply is written. Earlier requests that have not run can no longer run in order. */
