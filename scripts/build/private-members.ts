@@ -16,7 +16,9 @@ const FOLDERS = [
   'transport',
   'wal',
   ...['base', 'encoding', 'keyspace', 'replicated', 'types'].map((name) => `store/${name}`),
-  ...['abandonment', 'activity', 'clients', 'engine', 'resp', 'routing', 'sockets', 'watch'].map((name) => `server/${name}`),
+  ...['abandonment', 'activity', 'clients', 'engine', 'resp', 'routing', 'sockets', 'watch'].map(
+    (name) => `server/${name}`,
+  ),
   ...['batching', 'blocking', 'slices'].map((name) => `server/engine/${name}`),
 ];
 

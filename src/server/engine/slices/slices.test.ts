@@ -214,6 +214,13 @@ describe('slices of writes', () => {
     expect(slices()).toEqual([1024, 1024, 452]);
   });
 
+  test('stay large after one call was preempted', () => {
+    submit('log', 100, (at) => costing(WRITE, { ms: at === 0 ? 2 * SLICE_MS : 0, steps: SLICE_STEPS / 200 }));
+    slices();
+    submit('log', 200, () => costing(WRITE, { ms: 0, steps: SLICE_STEPS / 200 }));
+    expect(slices()).toEqual([200]);
+  });
+
   const OVERESTIMATED: Cost = { ...SHORT, steps: SLICE_STEPS_MAX / 16 };
 
   test('grow up to a limit if the estimate is too high, and start small again after a while', () => {

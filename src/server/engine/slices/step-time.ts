@@ -9,6 +9,11 @@ import { SLICE_MS, SLICE_STEPS } from './time-budget.ts';
 
 /** A slice holds at most this many times the steps that were measured. */
 const GROWTH_MAX = 4;
+/**
+ * Cold code and preemption can make calls this many times slower for a moment. Smaller slices would only add
+ * commits then.
+ */
+const NOISE_FACTOR = 8;
 /** Bounds the time of a slice whose calls suddenly take as long as estimated. */
 export const SLICE_STEPS_MAX: number = 512 * SLICE_STEPS;
 /** A measurement fades within this time. */
@@ -46,8 +51,13 @@ export class StepTime {
     recent.steps = kept * recent.steps + entry.steps;
     recent.ms = kept * recent.ms + entry.ms;
     const growth = Math.min(GROWTH_MAX, SLICE_MS / recent.ms);
-    // A little work that was fast is no evidence against the usual steps.
-    const least = growth === GROWTH_MAX ? Math.min(this.#sliceSteps, SLICE_STEPS) : 0;
+    const isPlausible = (recent.ms * SLICE_STEPS) / recent.steps <= NOISE_FACTOR * SLICE_MS;
+    // A little work that was fast is no evidence against the usual steps either.
+    const least = isPlausible
+      ? SLICE_STEPS
+      : growth === GROWTH_MAX
+        ? Math.min(this.#sliceSteps, SLICE_STEPS)
+        : 0;
     this.#sliceSteps = Math.min(Math.max(least, growth * recent.steps), SLICE_STEPS_MAX);
     this.#measuredAt = now;
     entry.steps = entry.ms = 0;
