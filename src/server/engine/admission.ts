@@ -152,8 +152,12 @@ export class Admission {
     const { shard } = this.#store;
     const { requests } = batch;
     if (pending === null && !this.#hasLocks && (shard.state === null || !requests.some(isPrepare))) {
-      this.#checkOwnershipOfAll(batch);
-      for (let at = 0; at < requests.length; at++) this.#checkPermissions(batch, at);
+      const checksOwnership = this.#checksOwnership;
+      // One pass, because a request that cuts its group must stop only those after it.
+      for (let at = 0; at < requests.length; at++) {
+        if (checksOwnership) this.#checkOwnership(batch, at, true);
+        this.#checkPermissions(batch, at);
+      }
       return true;
     }
     const locks = new SlotLocks(shard, pending ?? []);

@@ -3,6 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { callAt, command } from './caller.ts';
 import { HIGH, LOW, runSharded, type Story } from './scripted.ts';
 import { sha1 } from '../../../src/store/scripts/sha1.ts';
+import { RecordingClient, requestOf } from '../../../src/server/testing/requests.ts';
+import { runForwarded } from '../../../src/server/routing/leader.ts';
+import { decodeOutcomes, encodeRequests } from '../../../src/server/routing/codec.ts';
+import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
+import { WRONG_SHARD } from '../../../src/server/engine/outcome.ts';
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 /** Commands that alternate between the two shards. */
@@ -57,6 +62,15 @@ test('no client sees a later write of a pipeline and then misses an earlier one'
       }
     };
     await Promise.all([write(), read('main'), read('s2')]);
+  }));
+
+test('a leader runs the part of a forwarded group that precedes a request for another shard', () =>
+  runSharded(2, async (story) => {
+    const node = story.node('main');
+    const client = new RecordingClient();
+    const requests = [LOW, HIGH, LOW].map((key) => requestOf(`incr ${key}`, client));
+    const response = await runForwarded(node, encodeRequests(requests, FORMAT_MAX, 0), node.accounts);
+    expect(decodeOutcomes(response)).toMatchObject([{ kind: 'reply' }, WRONG_SHARD, WRONG_SHARD]);
   }));
 
 describe('with relaxed order', () => {
