@@ -195,6 +195,17 @@ describe('a blocked connection', () => {
     await redis.expect(':1', '*2\r\n$1\r\nk\r\n$1\r\nv');
   });
 
+  test('gets its earlier replies before it is disconnected for a half-close', async () => {
+    engine.holding = true;
+    redis.request('RPUSH k v', 'LPOP k', 'BLPOP k 0');
+    await engine.whenOpen(3);
+    const [connection] = port.connections.values();
+    redis.socket.end();
+    await until(() => connection!.inputEnded);
+    engine.settle();
+    expect(await redis.closed()).toBe(':1\r\n$1\r\nv\r\n');
+  });
+
   test('consumes no element if it disconnects while its command is delayed', async () => {
     apply('RPUSH', 'k', 'v');
     engine.holding = true;

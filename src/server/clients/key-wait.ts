@@ -127,10 +127,9 @@ export class KeyWait {
     else this.#wait(request, wait, seen);
   }
 
-  /** Disconnects a client that can't wait. Returns whether it did. */
+  /** Disconnects a client that can't wait, after its earlier replies. Returns whether it did. */
   #disconnectIfClosing(): boolean {
     const client = this.#connection;
-    if (client.inputEnded) client.destroy();
     if (!client.closed && !client.closing && !client.inputEnded) return false;
     client.disconnect();
     return true;
