@@ -18,6 +18,9 @@ const TRIAL_STEPS_MAX = 300_000;
  */
 const BLOCKING_POP = { share: 1 / 32, bytesMax: 64 * 1024 } as const;
 
+/** The commands that extend a value to the offset after their key. */
+const BYTES_PER_OFFSET: Readonly<Record<string, number>> = { setbit: 1 / 8, setrange: 1 };
+
 /** Returns null for a write whose reply holds no stored data, as far as its row shows. */
 export function expectedReplyBytes(store: StateMachine, call: Call, database: number): number | null {
   const { command, args } = call;
@@ -51,6 +54,10 @@ export function addedBytes(store: StateMachine, { command, args }: Call, databas
   let bytes = 0;
   for (let at = 2; at < args.length; at++) bytes += (args[at] as string).length;
   if (command.estimate === undefined || command.group === 'scripting') return bytes;
-  const buildsValue = command.keySpecs.length > 1 || command.group === 'string';
-  return buildsValue ? bytes + estimatedSteps(command, args, store.databases.at(database)) : bytes;
+  const keyspace = store.databases.at(database);
+  if (command.keySpecs.length > 1) return bytes + estimatedSteps(command, args, keyspace);
+  const offsetBytes = (BYTES_PER_OFFSET[command.name] ?? 0) * Number(args[2]);
+  return offsetBytes > 0
+    ? bytes + Math.max(0, Math.ceil(offsetBytes) - wholeValues(command, args, keyspace))
+    : bytes;
 }

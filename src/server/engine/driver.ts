@@ -549,6 +549,10 @@ export class Driver implements Engine {
     this.#requests.submit(lane, request);
   }
 
+  get largestUnappliedBytes(): number {
+    return this.#requests.largestUnappliedBytes;
+  }
+
   handBackHeld(group: RequestGroup): void {
     this.#requests.handBackHeld(group);
   }

@@ -56,6 +56,8 @@ export interface Engine {
    * a limit gets an error reply.
    */
   submit(lane: Lane, request: Request): void;
+  /** The size of the largest request that is in a batch of the `log` lane. */
+  readonly largestUnappliedBytes: number;
   /** Hands back the requests that wait for a slice. The whole group must have been submitted in one turn. */
   handBackHeld(group: RequestGroup): void;
   /** Calls back when this node has applied everything acknowledged until now; never without a leader. */

@@ -30,7 +30,6 @@ import { isRetry, type Lane, rejectedWith, type Request, type RequestGroup, size
 import type { SlotWaits } from './slot-waits.ts';
 import { SLICE_MS, TimeBudget } from './slices/time-budget.ts';
 import { WriteBatcher } from './batching/write-batcher.ts';
-import { submitNoop } from './read-round.ts';
 
 /** An entry that takes this long counts as the slice of its turn, on any node. */
 const LONG_ENTRY_MS: number = SLICE_MS / 4;
@@ -67,7 +66,7 @@ export class Requests {
       executor,
       budgets: this.#budgets,
       now: () => this.now(),
-      readRound: (done) => submitNoop(this, 'read', done),
+      readRound: (done) => this.#reads.awaitRound(done),
       flush: () => this.flush(),
       scheduleFlush: this.#scheduleFlush,
     };
@@ -91,6 +90,10 @@ export class Requests {
 
   get slotWaits(): SlotWaits {
     return this.#admission.slotWaits;
+  }
+
+  get largestUnappliedBytes(): number {
+    return this.#writes.largestUnappliedBytes;
   }
 
   get lastProposedIndex(): number {

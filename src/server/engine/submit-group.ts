@@ -13,56 +13,72 @@ import type { Engine } from './engine.ts';
 import { isWrite, type Lane, type Request, type RequestGroup } from './request.ts';
 import { CLIENT_REPLY_BYTES } from './request-group.ts';
 
-/**
- * Each reply may also hold all that the group has written before it. That is rare, so those bytes may reach
- * this multiple of the limit.
- */
-const OWN_WRITES_FACTOR = 32;
+/** Limits the replies that precede a group's last write. */
+export interface GroupLimits {
+  /** Their size on the applied data. */
+  readonly replyBytes: number;
+  /**
+   * What they would grow by if each held all the data of unapplied writes. That is rare, so this is higher.
+   */
+  readonly growthBytes: number;
+  /** The data that unapplied writes of other clients may add to a value. */
+  readonly unappliedBytes: number;
+}
 
-/** The replies so far of the group that is being submitted, and what its writes add to the data. */
-const expected = { replyBytes: 0, addedBytes: 0 };
+export const GROUP_LIMITS: GroupLimits = {
+  replyBytes: CLIENT_REPLY_BYTES,
+  growthBytes: 32 * CLIENT_REPLY_BYTES,
+  unappliedBytes: 0,
+};
+
+/** For the group that is being submitted: what is left of the limits, and the data of unapplied writes. */
+const left = { replyBytes: 0, growthBytes: 0 };
+let unappliedBytes = 0;
 
 export function submitGroup(
   engine: Pick<Engine, 'store' | 'submit'>,
   lane: Lane,
   group: RequestGroup,
-  replyBytesMax: number = CLIENT_REPLY_BYTES,
+  limits: GroupLimits = GROUP_LIMITS,
 ): void {
   const { started, length } = group;
-  const end = lane === 'read' ? length : markWrites(engine.store, group, replyBytesMax);
+  const end = lane === 'read' ? length : markWrites(engine.store, group, limits);
   const needsNoEntry = end < length && started === 0 && group.firstDeferrable === 0;
   for (let at = started; at < end; at++) engine.submit(needsNoEntry ? 'read' : lane, group.start());
   if (end < length) group.close();
 }
 
 /** Marks the writes that may start. Returns the index of the first that may not, or the group's length. */
-function markWrites(store: StateMachine, group: RequestGroup, replyBytesMax: number): number {
+function markWrites(store: StateMachine, group: RequestGroup, limits: GroupLimits): number {
   const { length } = group;
-  expected.replyBytes = expected.addedBytes = 0;
-  let counted = replyBytesMax === Infinity ? length : group.firstDeferrable;
+  let counted = limits.replyBytes === Infinity ? length : group.firstDeferrable;
+  left.replyBytes = limits.replyBytes;
+  left.growthBytes = limits.growthBytes;
+  ({ unappliedBytes } = limits);
   for (let at = group.started; at < length; at++) {
     if (!isWrite(group.at(at))) continue;
-    while (counted < at) {
-      countRequest(store, group.at(counted++), replyBytesMax);
-      if (expected.replyBytes > replyBytesMax) return at;
-    }
+    while (counted < at) if (!fitsRequest(store, group.at(counted++))) return at;
     group.markWrite(at);
   }
   return length;
 }
 
-function countRequest(store: StateMachine, request: Request, replyBytesMax: number): void {
+function fitsRequest(store: StateMachine, request: Request): boolean {
   let { database = 0 } = request;
-  if (request.kind === 'command') return countCall(store, request, database);
-  if (request.kind !== 'transaction') return;
-  for (const call of request.calls) {
-    countCall(store, call, (database = databaseAfter(call, database)));
-    if (expected.replyBytes > replyBytesMax) return;
-  }
+  if (request.kind === 'command') return fitsCall(store, request, database);
+  if (request.kind !== 'transaction') return true;
+  for (const call of request.calls)
+    if (!fitsCall(store, call, (database = databaseAfter(call, database)))) return false;
+  return true;
 }
 
-function countCall(store: StateMachine, call: Call, database: number): void {
+/** Counts the call against the limits. Returns whether it is within them. */
+function fitsCall(store: StateMachine, call: Call, database: number): boolean {
   const bytes = expectedReplyBytes(store, call, database);
-  if (bytes !== null) expected.replyBytes += bytes + Math.floor(expected.addedBytes / OWN_WRITES_FACTOR);
-  if (call.command.write) expected.addedBytes += addedBytes(store, call, database);
+  if (bytes !== null) {
+    left.replyBytes -= bytes;
+    left.growthBytes -= unappliedBytes;
+  }
+  if (call.command.write) unappliedBytes += addedBytes(store, call, database);
+  return left.replyBytes >= 0 && left.growthBytes >= 0;
 }

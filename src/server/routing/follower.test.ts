@@ -654,6 +654,28 @@ describe('large replies', () => {
     expect(client.replies.filter((reply) => reply.length === value.length).length).toBe(14);
   });
 
+  const SET = `SET $ ${'x'.repeat(1_000_000)}`;
+  test.for([
+    ['another client writes', [[SET], [100, 'INCR n']], false],
+    ['SETBIT creates', [['SETBIT $ 8000000 1', 100, 'INCR n']], false],
+    ['each of several clients writes', Array.from({ length: 3 }, () => [SET, 30, 'INCR n']), true],
+  ] as const)(
+    'of a value that %s in the same RPC do not add up to the limit',
+    async ([, pipelines, hasOwnKeys]) => {
+      const clients = pipelines.map(() => new RecordingClient());
+      const requests = pipelines.flatMap((steps, at) =>
+        steps
+          .flatMap((step) => (typeof step === 'string' ? [step] : Array<string>(step).fill('GET $')))
+          .map((line) => command(line.replace('$', hasOwnKeys ? `k${at}` : 'k'), clients[at])),
+      );
+      await submit(...requests);
+      while (rpcs.length > 0) await run();
+      expect(clients.flatMap(({ replies }) => replies).filter((reply) => reply[0] !== '-').length).toBe(
+        requests.length,
+      );
+    },
+  );
+
   test('cause the requests that did not run, and later ones, to be returned to their connection for backpressure', async () => {
     const slow = new RecordingClient();
     slow.flowControl = {

@@ -34,7 +34,7 @@ import {
 import type { Withdrawable } from './deadlines.ts';
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
-import { submitGroup } from '../engine/submit-group.ts';
+import { GROUP_LIMITS, type GroupLimits, submitGroup } from '../engine/submit-group.ts';
 import { PROXY_MODE, routeInShard } from './router.ts';
 import { deniedRequestOf } from '../access/acl-log.ts';
 import { type Requester, permittedTo } from '../access/permission.ts';
@@ -43,7 +43,7 @@ import { databaseAfter } from '../../store/commands/databases.ts';
 import { slotCommandOf } from '../../store/commands/cluster-keys.ts';
 
 /**
- * Size limit for one reply, and for the total of the replies to an RPC's writes and the reads before them.
+ * Size limit for one reply, for the replies to an RPC's writes, and for those to the reads before them.
  */
 export const FORWARDED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
 /**
@@ -51,6 +51,7 @@ export const FORWARDED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
  * reported as not run.
  */
 export const LARGE_RESPONSE_BYTES: number = 8 * 1024 * 1024;
+const NO_LIMITS: GroupLimits = { ...GROUP_LIMITS, replyBytes: Infinity };
 const POSTPONED: ForwardedOutcome = { ...BACKPRESSURE, withheldBytes: 0 };
 
 /**
@@ -68,7 +69,10 @@ export function forwardedBytesMax(maxRequestBytes: number): number {
  * `isAbandoned`: whether the forwarding node has stopped waiting for the response.
  */
 export async function runForwarded(
-  engine: Pick<Engine, 'leading' | 'submit' | 'handBackHeld' | 'activity' | 'now' | 'store'>,
+  engine: Pick<
+    Engine,
+    'leading' | 'submit' | 'handBackHeld' | 'largestUnappliedBytes' | 'activity' | 'now' | 'store'
+  >,
   body: Uint8Array,
   users: KnownUsers,
   deletedAt: () => number = () => users.deletedAt,
@@ -79,7 +83,7 @@ export async function runForwarded(
   const rpc: RpcState = {
     ...NO_RETRIES,
     bytes: 0,
-    deferrableBytes: 0,
+    bytesByRole: { write: 0, readBeforeWrite: 0, deferrable: 0 },
     length: arrived.length,
     open: arrived.length,
     hasLimits: arrived.every(({ limits }) => limits !== null),
@@ -99,9 +103,15 @@ export async function runForwarded(
   // A request is never forwarded twice.
   if (route === 'leader' || isBehind || isEarly || arrived.length === 0)
     return encodeOutcomes(arrived.map(() => NOT_LEADER));
-  const bytesMax = rpc.hasLimits ? replyBytesPerClient(arrived, pipelines) : Infinity;
+  const limits = rpc.hasLimits ? limitsPerClient(arrived, pipelines) : NO_LIMITS;
   for (const { group } of pipelines) {
-    submitGroup(engine, route, group, bytesMax);
+    const mayBeSplit = route === 'log' && group.length > 1;
+    submitGroup(
+      engine,
+      route,
+      group,
+      mayBeSplit ? { ...limits, unappliedBytes: engine.largestUnappliedBytes } : limits,
+    );
     if (!engine.activity.monitors.none) for (let at = 0; at < group.started; at++) show(engine, group.at(at));
   }
   await rpc.first.promise;
@@ -135,14 +145,18 @@ function groupByClient(
 }
 
 /** Divides the response, and the free memory of the forwarding node, among the clients with a pipeline. */
-function replyBytesPerClient(
+function limitsPerClient(
   arrived: readonly DecodedRequest[],
   pipelines: readonly ForwardedPipeline[],
-): number {
+): GroupLimits {
   let bytes = LARGE_RESPONSE_BYTES;
   for (const { limits } of arrived) bytes = Math.min(bytes, limits?.replyBytesMax || Infinity);
-  const count = pipelines.filter(({ group }) => group.length > 1).length;
-  return Math.min(CLIENT_REPLY_BYTES, Math.floor(Math.max(SHORT_REPLY_BYTES, bytes) / count));
+  const count = Math.max(1, pipelines.filter(({ group }) => group.length > 1).length);
+  return {
+    replyBytes: Math.min(CLIENT_REPLY_BYTES, Math.floor(Math.max(SHORT_REPLY_BYTES, bytes) / count)),
+    growthBytes: Math.floor(GROUP_LIMITS.growthBytes / count),
+    unappliedBytes: 0,
+  };
 }
 
 /** Shows a request to MONITOR. Only the node that forwarded the request knows its client. */
@@ -157,11 +171,14 @@ function show(engine: Pick<Engine, 'activity' | 'now'>, request: Request): void 
 
 export type KnownUsers = Pick<Users, 'get' | 'current' | 'deletedAt' | 'open' | 'aclLog'>;
 
+/** `deferrable`: a read that no write of its client follows. Only that can be repeated later. */
+type Role = 'write' | 'readBeforeWrite' | 'deferrable';
+
 /** State that the requests of one RPC share. */
 interface RpcState extends GroupOwner<Request> {
-  /** The bytes of the complete replies, and of those among them that follow their client's last write. */
+  /** The bytes of the complete replies. */
   bytes: number;
-  deferrableBytes: number;
+  readonly bytesByRole: Record<Role, number>;
   /** The number of requests, and of those that have no outcome yet. */
   readonly length: number;
   open: number;
@@ -196,8 +213,8 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
   readonly #sender: Sender | null;
   readonly #origin: readonly string[];
   #user: User | undefined;
-  /** Whether this is a read that no write of its client follows. Known when its reply is written. */
-  #isDeferrable = false;
+  /** Known when the reply is written. */
+  #role: Role = 'deferrable';
   /** See `ClientLimits`. */
   #replyBytesMax: number;
   #encoder: ReplyEncoder | null = null;
@@ -259,12 +276,11 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
   get reply(): ReplyEncoder {
     if (this.#encoder !== null) return this.#encoder;
     const { group } = this;
-    const { bytes, deferrableBytes } = this.#rpc;
+    const { bytes, bytesByRole } = this.#rpc;
     group.rejectOvertaken();
-    this.#isDeferrable = group.isPastWrites;
-    // A read before a write can't be repeated later.
-    if (this.#replyBytesMax > 0 && !this.#isDeferrable && !isWrite(group.at(0))) this.#replyBytesMax = 0;
-    const before = this.#isDeferrable ? 0 : bytes - deferrableBytes;
+    if (!group.isPastWrites) this.#role = isWrite(group.at(0)) ? 'write' : 'readBeforeWrite';
+    if (this.#role === 'readBeforeWrite') this.#replyBytesMax = 0;
+    const before = this.#role === 'deferrable' ? 0 : bytesByRole[this.#role];
     const asked =
       this.#replyBytesMax === 0 ? Infinity : Math.max(SHORT_REPLY_BYTES, this.#replyBytesMax - bytes);
     return (this.#encoder = new MeasuringEncoder(Math.min(FORWARDED_REPLY_BYTES_MAX - before, asked)));
@@ -275,7 +291,7 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     this.outcome = this.#toForwarded(outcome);
     const bytes = this.#encoder?.length ?? 0;
     rpc.bytes += bytes;
-    if (this.#isDeferrable) rpc.deferrableBytes += bytes;
+    rpc.bytesByRole[this.#role] += bytes;
     this.pipeline.bytes += this.#encoder?.overflowed === true ? Infinity : bytes;
     if (rpc.open === rpc.length) rpc.first.resolve();
     if (--rpc.open === 0) rpc.all.resolve();
@@ -302,7 +318,7 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     if (!encoder.overflowed) return { kind: 'reply', reply: encoder.view(), repeated };
     if (this.#replyBytesMax === 0) return { kind: 'tooLong' };
     const bytes = encoder.size;
-    const mayFitLater = this.#isDeferrable && bytes <= FORWARDED_REPLY_BYTES_MAX;
+    const mayFitLater = this.#role === 'deferrable' && bytes <= FORWARDED_REPLY_BYTES_MAX;
     return mayFitLater ? { ...BACKPRESSURE, withheldBytes: bytes } : { kind: 'tooLong', bytes };
   }
 }

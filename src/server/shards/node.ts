@@ -25,6 +25,7 @@ export interface ShardNode {
     | 'successor'
     | 'submit'
     | 'handBackHeld'
+    | 'largestUnappliedBytes'
     | 'store'
     | 'events'
     | 'blocked'

@@ -16,7 +16,7 @@ import { type Clock, coalesced, systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { NodeAddress, NodeStatus, Replication, SnapshotStatus } from '../status.ts';
 import { NOT_LEADER, type Outcome, UNKNOWN } from '../engine/outcome.ts';
-import { dropIfCancelled, isRetry, isWrite, type Lane, type Request } from '../engine/request.ts';
+import { dropIfCancelled, isRetry, isWrite, type Lane, type Request, sizeOf } from '../engine/request.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { databasesOf } from '../engine/status-view.ts';
 
@@ -102,6 +102,10 @@ export class FakeEngine implements Engine {
     else queue.push(request);
     this.#waiters = this.#waiters.filter(({ count, resolve }) => this.open < count || resolve());
     if (!this.holding) this.#schedule();
+  }
+
+  get largestUnappliedBytes(): number {
+    return this.#queues.log.reduce((most, request) => Math.max(most, sizeOf(request)), 0);
   }
 
   handBackHeld(): void {}

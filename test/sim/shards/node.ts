@@ -237,6 +237,10 @@ export class SimNode {
     this.#requests.submit(lane, request);
   }
 
+  get largestUnappliedBytes(): number {
+    return this.#requests.largestUnappliedBytes;
+  }
+
   handBackHeld(group: RequestGroup): void {
     this.#requests.handBackHeld(group);
   }

@@ -81,6 +81,8 @@ export class WriteBatch extends Batch {
    * request changes a user or the shard, so that later requests run by other rules, or a heavy slice follows.
    */
   isBarrier = false;
+  /** The size of the largest request. */
+  largestBytes = 0;
   /** How many of the requests linger: see `lingering.ts`. */
   lingering = 0;
   /** Bytes by which the requests made the data grow in their dry run: see `../dry-run.ts`. */
@@ -104,6 +106,8 @@ export class ReadBatch extends Batch {
   until = 0;
   /** Noted as the reads are added, which saves a pass over those that are all fast. */
   mayBeSlow = false;
+  /** Callers that wait only for the round. */
+  onRoundEnded: ((isConfirmed: boolean) => void)[] | null = null;
 }
 
 /** Batches that wait for a response from Raft, by the id that the response carries. */

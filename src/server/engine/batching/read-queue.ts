@@ -53,6 +53,12 @@ export class ReadQueue {
     if (slowCallsOf(request) > 0) batch.mayBeSlow = true;
   }
 
+  /** Calls back when the next round has ended, even if its reads then have to wait for an entry. */
+  awaitRound(done: (isConfirmed: boolean) => void): void {
+    ((this.#open ??= new ReadBatch()).onRoundEnded ??= []).push(done);
+    this.#context.scheduleFlush();
+  }
+
   /** Starts a ReadIndex round for the open batch, unless it should wait for more reads. */
   flush(): void {
     const batch = this.#open;
@@ -87,6 +93,7 @@ export class ReadQueue {
     for (const id of ids) {
       const batch = this.#unconfirmed.take(id);
       batch.rejection = rejection;
+      if (batch.onRoundEnded !== null) for (const done of batch.onRoundEnded) done(rejection === null);
       if (rejection !== null) continue;
       batch.confirmed = true;
       activity.durations.readRound.add(now - batch.sentAt);

@@ -31,6 +31,7 @@ import {
   isRetry,
   isWrite,
   type Request,
+  senderOf,
   sizeOf,
 } from '../request.ts';
 import type { LockChanges } from '../slot-locks.ts';
@@ -60,8 +61,6 @@ export class WriteBatcher {
    * committed.
    */
   readonly #flushLater: () => void;
-  /** A round ends while the executor runs a batch of reads. */
-  readonly #completeSoon: () => void;
   #lastProposedIndex = 0;
   #proposedAt = 0;
   #isDiskFull = false;
@@ -86,14 +85,14 @@ export class WriteBatcher {
       () => context.admission.isShardStale,
     );
     this.#flushLater = coalesced(context.clock, context.flush, IN_FLIGHT_MS);
-    this.#completeSoon = coalesced(context.clock, () => {
-      this.#completeUnlogged();
-      context.flush();
-    });
   }
 
   get backlog(): Backlog {
     return this.#slices.backlog;
+  }
+
+  get largestUnappliedBytes(): number {
+    return Math.max(0, ...[...this.#queued, ...this.#inFlight].map(({ largestBytes }) => largestBytes));
   }
 
   get lastProposedIndex(): number {
@@ -119,6 +118,7 @@ export class WriteBatcher {
     if (batch === undefined || batch.isBarrier || batch.bytes + bytes > BATCH_BYTES_MAX)
       this.#queued.push((batch = new WriteBatch()));
     batch.add(request, bytes);
+    if (bytes > batch.largestBytes) batch.largestBytes = bytes;
     batch.isBarrier = isBarrier(request);
     if (this.#lingering.add(request)) batch.lingering++;
     return batch;
@@ -233,7 +233,8 @@ export class WriteBatcher {
     readRound((isConfirmed) => {
       if (isConfirmed) batch.round = 'confirmed';
       else batch.rejection = 'notLeader';
-      this.#completeSoon();
+      this.#completeUnlogged();
+      if (this.#queued.length > 0) this.#context.scheduleFlush();
     });
     return true;
   }
@@ -299,6 +300,7 @@ export class WriteBatcher {
     for (const request of first.requests) batch.requests.push(request);
     batch.bytes += first.bytes;
     batch.isBarrier = first.isBarrier;
+    batch.largestBytes = first.largestBytes;
     batch.lingering = first.lingering;
     batch.slice = first.slice;
     return batch;
@@ -405,9 +407,9 @@ export class WriteBatcher {
    * immediately. The rest of the batch waits for its turn.
    */
   #rejectOutOfOrder(batch: WriteBatch): void {
-    const waiting = new Set(this.#inFlight.flatMap(({ requests }) => requests.map(({ client }) => client)));
+    const waiting = new Set(this.#inFlight.flatMap(({ requests }) => requests.map(senderOf)));
     const others = new Batch();
-    for (const request of batch.takeAll()) (waiting.has(request.client) ? batch : others).add(request);
+    for (const request of batch.takeAll()) (waiting.has(senderOf(request)) ? batch : others).add(request);
     this.#context.executor.reject(others, 'diskFull');
   }
 

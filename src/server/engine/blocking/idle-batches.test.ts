@@ -109,16 +109,17 @@ test('polls that were logged behind a write do not make later ones logged', () =
   expect([node.proposals.length, node.rounds.length]).toEqual([1, 1]);
 });
 
-test('a read of a key that expires during the round gets its entry', () => {
+test('a read of a key that expires during the round gets its entry, also behind a push for the poll', () => {
   send('SET k 1 PX 100');
   node.run();
   const reader = new RecordingClient();
   node.requests.submit('read', requestOf('GET k', reader));
   poll('BLPOP a 0');
   node.propose();
+  const producer = send('RPUSH a 1');
   node.clock.pass(200);
   node.run(20);
-  expect([reader.replies, node.blocked.size]).toEqual([['nil'], 1]);
+  expect([reader.replies, producer.replies, node.blocked.size]).toEqual([['nil'], [':1'], 0]);
 });
 
 describe('XREADGROUP', () => {
