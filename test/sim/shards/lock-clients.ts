@@ -148,7 +148,19 @@ export class LockClient {
     const { history } = world.leases;
     const lease = held.known.id;
     const attempt = (held.attempt = `${this.#name}/${++this.#attempts}`);
-    history.push({ type: 'request', at: time.now, attempt, client: this.#name, lock: key, limit, lease });
+    history.push({
+      type: 'request',
+      at: time.now,
+      attempt,
+      client: this.#name,
+      lock: key,
+      limit,
+      lease,
+      // An ended lease has lost its place. A shard that does not know of the end yet may queue it anew.
+      get waitsUntil() {
+        return held.known.endedAt;
+      },
+    });
     const args = ['kvorum.lock', key, String(lease), 'limit', String(limit), 'queue'];
     const waitMs = random.pick([null, '0', '100']);
     const ask = (): Promise<unknown> =>
