@@ -265,3 +265,13 @@ test('a "blocked" result for a request that cannot block is treated as a missing
   expect(client.replies).toEqual(['-UNKNOWN']);
   expect(client.completed).toBe(1);
 });
+
+test('a group reader whose retry finds another type gets an error', async () => {
+  await atLeader('XGROUP CREATE s g $ MKSTREAM');
+  const client = await waiting('XREADGROUP GROUP g c BLOCK 0 STREAMS s >');
+  await atLeader('XADD s 1-1 f v');
+  await replicate();
+  await atLeader('SET s text');
+  await respond();
+  expect(client.replies).toEqual(['-WRONGTYPE']);
+});

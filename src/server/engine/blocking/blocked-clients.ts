@@ -653,8 +653,12 @@ export function runOrWait(
   waits: Waits,
   now: number,
 ): Outcome {
-  // As in Redis, a client that waits for a list is not told that the key now holds something else.
-  const muted = waits.again && holdsOtherType(store.peek(keysOf(command, args)[0] ?? '', database), command);
+  // As in Redis, a client that waits for a list is not told that the key now holds something else. A group
+  // reader is told, because its group is gone.
+  const muted =
+    waits.again &&
+    (command.consumerGroup?.(args) ?? null) === null &&
+    holdsOtherType(store.peek(keysOf(command, args)[0] ?? '', database), command);
   const reply = muted ? noReply : client.reply;
   const wait = command.write
     ? store.executeOrWait(command, args, reply, database)
