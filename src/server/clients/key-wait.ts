@@ -103,12 +103,11 @@ export class KeyWait {
     this.#misses = 0;
     pipeline.add(isLock ? { ...request, args: queuedLock(args) } : request, command.write);
     for (let copy = 1; copy < copies; copy++) pipeline.add({ ...request }, true);
-    backPressure.hold(copies === 1 ? undefined : () => this.#endBurst(request));
+    backPressure.hold(copies === 1 ? undefined : () => this.#endBurst(command));
   }
 
-  #endBurst({ command, args }: CommandRequest): void {
+  #endBurst(command: DataCommand): void {
     const replies = this.#copies - this.#misses;
-    if (replies === 0 && !this.#connection.closing) return this.#submit(command, args, 1);
     for (let copy = 1; copy < replies; copy++) this.#connection.skipRepeat(command);
     this.#copies = 1;
     this.onReplied();
@@ -121,7 +120,8 @@ export class KeyWait {
     // The requests before this one have their replies.
     this.#connection.tracker?.onReplied();
     if (this.#copies > 1 || this.#burstMax < BURST_MAX) this.#burstMax = 1;
-    if (this.#copies > 1) this.#misses++;
+    // If no copy has found anything, this one blocks as the first.
+    if (++this.#misses === this.#copies) this.#copies = 1;
     if (this.#copies > 1 || this.#disconnectIfClosing()) this.#connection.endPending();
     else if (request.command.group === 'lock') this.#waitForLock(request, seen);
     else this.#wait(request, wait, seen);
