@@ -76,6 +76,7 @@ describe('precedence of flags, variables and defaults', () => {
       maxRequestBytes: 32 * 2 ** 20,
       databases: 16,
       followerReads: false,
+      relaxedOrder: false,
       standalone: false,
       sentinelPort: null,
       sentinelName: 'mymaster',
