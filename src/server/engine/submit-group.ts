@@ -43,7 +43,8 @@ export function submitGroup(
 ): void {
   const { started, length } = group;
   const end = lane === 'read' ? length : markWrites(engine.store, group, limits);
-  const needsNoEntry = end < length && started === 0 && group.firstDeferrable === 0;
+  // The groups of an RPC share a lane, so that the slow requests of all are held when the first completes.
+  const needsNoEntry = end < length && started === 0 && group.firstDeferrable === 0 && !group.isForwarded;
   for (let at = started; at < end; at++) engine.submit(needsNoEntry ? 'read' : lane, group.start());
   if (end < length) group.close();
 }

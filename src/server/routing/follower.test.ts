@@ -654,6 +654,12 @@ describe('large replies', () => {
     expect(client.replies.filter((reply) => reply.length === value.length).length).toBe(14);
   });
 
+  test('leave all groups of an RPC in one lane', async () => {
+    await submit(command('GET big'), command('INCR n'), command('INCR m', new RecordingClient()));
+    await run();
+    expect(new Set(remote.taken.map(({ lane }) => lane))).toEqual(new Set(['log']));
+  });
+
   const SET = `SET $ ${'x'.repeat(1_000_000)}`;
   test.for([
     ['another client writes', [[SET], [100, 'INCR n']], false],

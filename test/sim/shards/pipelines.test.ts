@@ -108,10 +108,17 @@ describe('with relaxed order', () => {
       ]);
     }));
 
-  test('EVALSHA finds the script of an earlier EVAL in another shard', () =>
+  test('EVALSHA waits for an earlier EVAL in another shard, which may load its script', () =>
     runSharded(2, async (story) => {
-      const calls = Array<string>(3).fill(`evalsha ${sha1('return(7)')} 1 ${LOW}`);
+      const script = "return(redis.call('incr',KEYS[1]))";
+      await story.send('main', `script load ${script}`);
       story.stop('s2', 300);
-      expect(await send(story, `eval return(7) 1 ${HIGH}`, ...calls)).toEqual([7, 7, 7, 7]);
+      const replies = send(
+        story,
+        `eval ${script} 1 ${HIGH}`,
+        ...Array<string>(3).fill(`evalsha ${sha1(script)} 1 ${LOW}`),
+      );
+      await story.sleep(200);
+      expect([await story.send('main', `get ${LOW}`), await replies]).toEqual([[null], [1, 1, 2, 3]]);
     }));
 });

@@ -92,7 +92,7 @@ export class WriteBatcher {
   }
 
   get largestUnappliedBytes(): number {
-    return Math.max(0, ...[...this.#queued, ...this.#inFlight].map(({ largestBytes }) => largestBytes));
+    return this.#queued.concat(this.#inFlight).reduce((most, batch) => Math.max(most, batch.largestBytes), 0);
   }
 
   get lastProposedIndex(): number {
