@@ -93,6 +93,18 @@ describe('a client that closes its connection', () => {
     expect([dropped(), dropped(fresh)]).toEqual([['forward'], ['forward']]);
   });
 
+  test.each([
+    ['onLibrary', 'onEnd'],
+    ['onEnd', 'onLibrary'],
+  ] as const)('loses its only input after a delay if it is a library: %s, then %s', (first, second) => {
+    const library = connect();
+    library.onInput();
+    library[first]();
+    library[second]();
+    run(DELAY_MS);
+    expect(library.isAbandoned('forward')).toBe(true);
+  });
+
   test('keeps its only input through a stall that is shorter than any supported timeout', () => {
     const once = connect();
     stall(PAUSE_MS - 1);

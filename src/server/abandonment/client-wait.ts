@@ -32,8 +32,9 @@ export class ClientWait {
   /** How often the client has started to wait. */
   #exchanges = 0;
   #lastInputAt = 0;
-  #state: 'open' | 'oneShot' | 'gone' = 'open';
+  #state: 'open' | 'muted' | 'oneShot' | 'gone' = 'open';
   #isAbandoned = false;
+  #isLibrary = false;
 
   /** `close` closes the connection. It is called for each dropped write. */
   constructor(interruptions: Interruptions, close: () => void) {
@@ -74,9 +75,19 @@ export class ClientWait {
     const closedAt = isDraining ? startedAt : now;
     const sentAt = this.#since <= endedAt ? Math.min(startedAt, this.#since) : this.#since;
     const isPrompt = closedAt - this.#lastInputAt < ONE_SHOT_MS && now - sentAt < PAUSE_MS;
-    if (!expectsReplies || (this.#exchanges === 1 && isPrompt)) this.#state = 'oneShot';
+    if (!expectsReplies) this.#state = 'muted';
+    else if (this.#exchanges === 1 && isPrompt && !this.#isLibrary) this.#state = 'oneShot';
     else if (closedAt - this.#since >= DELAY_MS) this.abandon();
     else this.#state = 'gone';
+  }
+
+  /**
+   * Call when the client names its library, which may be after its end. A library that reconnects sends its
+   * handshake and its queued writes as one input, so it looks like `nc` if a load balancer then closes it.
+   */
+  onLibrary(): void {
+    this.#isLibrary = true;
+    if (this.#state === 'oneShot') this.#state = 'gone';
   }
 
   /** Drops all further writes. */

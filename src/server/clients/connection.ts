@@ -81,7 +81,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   busyUntil = 0;
   database = 0;
   name = '';
-  libraryName = '';
+  #libraryName = '';
   libraryVersion = '';
   lastCommand = 'NULL';
   noEvict = false;
@@ -270,6 +270,15 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   set protocol(version: 2 | 3) {
     this.writer.protocol = version;
+  }
+
+  get libraryName(): string {
+    return this.#libraryName;
+  }
+
+  set libraryName(name: string) {
+    this.#libraryName = name;
+    this.identity.wait.onLibrary();
   }
 
   get authenticated(): boolean {
