@@ -49,12 +49,11 @@ describe.runIf(canMount())('a cluster', () => {
       const redis = await connectTo(proxy);
       let count = 0;
       await until(
-        'the small disks to be full',
+        'the disks of a majority to be full',
         async () => {
           while ((await redis.call('SET', `k${count}`, VALUE)) === 'OK') count++;
-          return (await Promise.all(nodes.slice(1).map((node) => cluster.status(node)))).every(
-            (status) => status?.diskLow,
-          );
+          const statuses = await Promise.all(nodes.map((node) => cluster.status(node)));
+          return statuses.filter((status) => status?.diskLow).length >= 2;
         },
         60_000,
       );
