@@ -1,4 +1,5 @@
 /** Scheduled backups of two shards, after the clock of one was a day ahead for a moment. */
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Processes } from '../cluster/processes.ts';
@@ -41,6 +42,10 @@ test('later writes are restored and reported, and no key of the other shard expi
   const writtenAt = Date.now();
   const listed = async () =>
     Date.parse(/together are complete until (\S+)/.exec(await kvorum('backup', 'list', archive))![1]!);
+  // With a shard's first clock reading, the reported time falls back to that of its last file for a moment.
+  const hasReading = (folder: string) =>
+    readdirSync(join(archive, folder)).some((name) => name.endsWith('.clock'));
+  await until('both shards to archive a clock reading', () => readdirSync(archive).every(hasReading));
   await until('the archives to catch up', async () => (await listed()) > writtenAt);
   await machines.halt();
   const lostAt = Date.now();

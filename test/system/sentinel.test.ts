@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Links } from '../cluster/links.ts';
-import type { Cluster, NodeProcess } from '../integration/cluster.ts';
+import { type Cluster, isReady, type NodeProcess } from '../integration/cluster.ts';
 import { addSentinel, sentinelOf, startWithSentinels } from '../integration/sentinels.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { hasTool } from '../integration/tools.ts';
@@ -158,6 +158,7 @@ test('a follower is listed as a replica only if ROLE confirms that', async () =>
   const replica = await cluster.join('n2', leader, learner);
   const proxy = await cluster.join('n3', leader, [...learner, '--standalone']);
   await expect.poll(async () => (await ask(leader, 'SENTINEL sentinels mymaster'))[0]).toHaveLength(2);
+  await until('the proxy to be ready', () => isReady(proxy));
   expect([await roleOf(replica), await roleOf(proxy)]).toEqual(['slave', 'master']);
   expect(await ask(leader, 'SENTINEL replicas mymaster')).toEqual([
     [expect.arrayContaining([`${replica.port}`])],
