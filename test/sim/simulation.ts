@@ -27,10 +27,10 @@ const AFTERMATH_ELECTIONS = 20;
 const LAST_WRITES = 3;
 
 /**
- * Time in ms between the last step with faults and the fault-free phase. It is just long enough to order the
- * two.
+ * Separates the end of the faults from the last step. It is shorter than any other delay, because a replay
+ * would order a tie differently.
  */
-const PHASE_GAP_MS = 0.001;
+const PHASE_GAP_MS = 0.0001;
 
 export interface RunOptions {
   readonly seed: number;
