@@ -7,7 +7,7 @@ import { isFull } from './errors.ts';
 import type { HardStateFiles } from './hard-state.ts';
 import type { TailRule } from './recovery.ts';
 import type { LogTail, ReplayedLog } from './replay.ts';
-import { clearSlotsAfter, PREPARED_NAME, writeMarker, type Ring, digits } from './segment.ts';
+import { clearSlotsAfter, isZero, PREPARED_NAME, writeMarker, type Ring, digits } from './segment.ts';
 import {
   readExactly,
   readWhole,
@@ -91,15 +91,20 @@ export async function truncateTail(
  * After a failed sync, the kernel may show bytes that are not on disk, and only a new write makes the kernel
  * try again. Those batches may be acknowledged, and a torn write would destroy them, so a copy replaces the
  * segment.
+ *
+ * The zeros after the last batch may be such bytes too, if they have cleared a failed batch. ext4 and XFS
+ * keep them in the page cache, so the disk is read directly.
  */
 export async function confirmEnd(
   storage: Storage,
   directory: string,
-  { name, end }: LogTail,
+  { name, end, fileBytes }: LogTail,
   from: number,
 ): Promise<void> {
-  if (end <= from) return;
   const path = join(directory, name);
+  const unused = await storage.readFromDisk?.(path, end, fileBytes);
+  const to = unused && !isZero(unused) ? fileBytes : end;
+  if (to <= from) return;
   const copy = join(directory, PREPARED_NAME);
   const bytes = await readWhole(storage, path);
   try {
@@ -110,7 +115,7 @@ export async function confirmEnd(
     // open.
     if (!isFull(error) && (error as NodeJS.ErrnoException).code !== 'EPERM') throw error;
     await storage.remove(copy).catch(() => undefined);
-    await confirmInPlace(storage, path, bytes.subarray(from, end), from);
+    await confirmInPlace(storage, path, bytes.subarray(from, to), from);
   }
   await storage.syncDirectory(directory);
 }

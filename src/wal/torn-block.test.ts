@@ -139,3 +139,30 @@ test('a startup on a full disk makes a batch durable that only the page cache ha
   await runner.open();
   expect(runner.state.entries).toHaveLength(4);
 });
+
+test.each<[string, (runner: Runner) => Runner]>([
+  ['a startup', (runner) => runner],
+  ['a startup on a full disk', onFullDisk],
+])('%s clears a batch that was cleared only in the page cache', async (_, prepare) => {
+  const runner = await killed();
+  await runner.open();
+  await runner.run({ type: 'idle' });
+  const { storage } = runner;
+  const errors = ['ENOSPC', 'EIO'];
+  storage.fail = (operation, path) => {
+    const inode = storage.names.get(path)!;
+    if (operation !== 'sync' || !path.endsWith('.log') || inode.dirty.size === 0) return null;
+    const code = errors.shift()!;
+    if (code === 'ENOSPC') inode.endFlush(inode.beginFlush());
+    else inode.failFlush(() => true);
+    return kernelError(code);
+  };
+  await expect(runner.run(append(100))).rejects.toThrow('ENOSPC');
+  await expect(runner.run(append(100))).rejects.toThrow('EIO');
+  storage.killProcess();
+  await prepare(runner).open();
+  expect(runner.state.entries).toHaveLength(3);
+  storage.losePower(() => false);
+  await runner.open();
+  expect(runner.state.entries).toHaveLength(3);
+});
