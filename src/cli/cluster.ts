@@ -11,8 +11,8 @@ import {
 import { requestNode, errorOf, type NodeResponse, secretHeaders } from '../transport/node-request.ts';
 import { describeCrash } from '../wal/crash-marker.ts';
 import { RpcError } from '../transport/rpc.ts';
-import { ADDRESS_REMEDY } from './address.ts';
-import { CommandError } from './command-error.ts';
+import { ADDRESS_REMEDY } from '../resp-client/address.ts';
+import { CommandError } from '../common/command-error.ts';
 import { type JsonFlag, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
 

@@ -12,7 +12,7 @@ import { type Finding, finding } from '../server/health/finding.ts';
 import { examineMachine } from '../server/health/machine.ts';
 import { DOCTOR_PATH, type Examination } from '../server/http/doctor-route.ts';
 import { hostOf, type HostPort, isLoopback } from '../server/addresses.ts';
-import { nameOf } from './address.ts';
+import { nameOf } from '../resp-client/address.ts';
 import { problemsOf } from './alarms.ts';
 import { type ClusterTarget, rejectionOf } from './cluster.ts';
 import { columns } from './columns.ts';

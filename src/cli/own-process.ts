@@ -10,7 +10,7 @@ import { flushCompileCache } from 'node:module';
 import { getHeapStatistics } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';
 import { allocatorVariables, defaultMemory, heapFlags } from '../memory/process-memory.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../common/command-error.ts';
 import { signalsHandled } from './process-one.ts';
 
 const NO_DEBUGGER = '--disable-sigusr1';

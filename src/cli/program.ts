@@ -15,7 +15,7 @@ import { readConfig } from '../server/read-config.ts';
 import type { DevFlags } from './dev/dev.ts';
 import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
-import { CommandError, NoResponse } from './command-error.ts';
+import { CommandError, NoResponse } from '../common/command-error.ts';
 import { addExamples, SECTIONS } from './help.ts';
 import { flagsOf, jsonOption, optionOf, type PrepareProcess, prepareWith } from './options.ts';
 import { redactArguments, redactUsageError } from './redact.ts';

@@ -2,7 +2,7 @@
 import { messageOf } from '../backup/errors.ts';
 import { errorOf, requestNode } from '../transport/node-request.ts';
 import { RpcError } from '../transport/rpc.ts';
-import { ADDRESS_REMEDY } from './address.ts';
+import { ADDRESS_REMEDY } from '../resp-client/address.ts';
 import type { NodeReport, StatusReply } from './node-report.ts';
 import { note } from './visible.ts';
 

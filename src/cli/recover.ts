@@ -8,7 +8,7 @@ import { forceNewCluster, type NewCluster } from '../wal/new-cluster.ts';
 import { WalError } from '../wal/wal.ts';
 import { hostOf } from '../server/addresses.ts';
 import { readOne } from '../server/read-config.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../common/command-error.ts';
 import { type JsonFlag, note, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
 

@@ -1,6 +1,6 @@
 /** `kvorum status`: shows the status of all nodes side by side, their alarms, and a summary of the shards. */
 import { RpcError } from '../transport/rpc.ts';
-import { nameOf } from './address.ts';
+import { nameOf } from '../resp-client/address.ts';
 import { rejectionOf } from './cluster.ts';
 import { columns } from './columns.ts';
 import type { StateDigest } from '../server/engine/replica-check.ts';

@@ -1,7 +1,7 @@
 /** File and disk errors are not bugs, so they are reported with a message and without a stack trace. */
 import { BackupError } from '../backup/errors.ts';
 import { remedyOf } from '../wal/errors.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError } from '../common/command-error.ts';
 
 /**
  * Converts a system, library or backup error to a command error. Any other error is a bug, and is returned

@@ -5,7 +5,7 @@
 import { cpSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { Connection } from '../../src/cli/resp/connection.ts';
+import { Connection } from '../../src/resp-client/connection.ts';
 import { human } from '../../src/cli/repl/show.ts';
 import { MANIFEST } from '../formats/snapshot.ts';
 import type { NodeProcess } from '../integration/cluster.ts';

@@ -1,7 +1,7 @@
 /** Defines the subcommands `backup` and `restore`. Their code is loaded only when they run. */
 import { Command, Option } from 'commander';
 import { SETTINGS } from '../../server/config.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { httpUrlOf } from '../../server/addresses.ts';
 import { jsonOption, optionOf, type PrepareProcess, prepareWith } from '../options.ts';
 import { DEFAULT_ADDRESSES } from '../target/defaults.ts';

@@ -19,9 +19,9 @@ import { downloadFrom, errorOf, probeNode, secretHeaders } from '../../transport
 import type { ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 import type { NodeStatus } from '../../server/status.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
-import { ADDRESS_REMEDY } from '../address.ts';
+import { ADDRESS_REMEDY } from '../../resp-client/address.ts';
 import type { ClusterTarget } from '../cluster.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { shardsOf } from '../shard/follow.ts';
 import { userHeaders } from '../target/login.ts';
 import { JSON_NEEDS_FILE, StandardOutput } from '../transfer/export.ts';

@@ -1,5 +1,5 @@
 /** Parses the argument of `--until`. */
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 
 const TIMESTAMP = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d:?\d\d)$/;
 

@@ -12,7 +12,7 @@ import { abortPreparesWithoutWrites } from '../../backup/settle.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import { holdsSeveral, withShardSources } from '../../backup/shard-sources.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { quoted } from '../recover.ts';
 import { type JsonFlag, print } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';

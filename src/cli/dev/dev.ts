@@ -9,7 +9,7 @@ import { machineMemoryShare } from '../../memory/process-memory.ts';
 import { probeNode } from '../../transport/node-request.ts';
 import { HTTP_PORT_OFFSET, MEMORY_BYTES_MIN } from '../../server/config.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { heapFlagGiven } from '../own-process.ts';
 import { say } from '../visible.ts';
 import { PORT_MAX } from '../../server/addresses.ts';

@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util';
 import { SHARDS_PATH } from '../../server/http/shard-routes.ts';
 import { ask } from '../cluster.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { ServerTarget } from '../repl/server-target.ts';
 import { shardsOf } from '../shard/follow.ts';
 import { hostOf } from '../../server/addresses.ts';

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import type { TargetFlags } from '../target/options.ts';
 import { clientTargetOf } from '../target/target.ts';
 import { parseUrl } from '../target/urls.ts';

@@ -4,8 +4,8 @@
  * to stdout, one line for each command.
  */
 import type { Json } from '../../server/json-reply.ts';
-import { CommandError } from '../command-error.ts';
-import type { Reply } from '../resp/reply.ts';
+import { CommandError } from '../../common/command-error.ts';
+import type { Reply } from '../../resp-client/reply.ts';
 import { json } from './show.ts';
 import type { ReplTarget } from './target.ts';
 import { readLine, WRONG_QUOTES } from './words.ts';

@@ -4,7 +4,7 @@
  * command that may have run is never sent twice: if the connection breaks during a command, the error says
  * so.
  */
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import {
   type Address,
   ADDRESS_REMEDY,
@@ -14,10 +14,10 @@ import {
   CONNECT_MS_MAX,
   movedTo,
   distinct,
-} from '../address.ts';
-import { Connection } from '../resp/connection.ts';
+} from '../../resp-client/address.ts';
+import { Connection } from '../../resp-client/connection.ts';
 import type { Described } from '../../server/commands/hints.ts';
-import type { Reply } from '../resp/reply.ts';
+import type { Reply } from '../../resp-client/reply.ts';
 import { human } from './show.ts';
 import type { AskSecret, Listener, Outcome, ReplTarget } from './target.ts';
 

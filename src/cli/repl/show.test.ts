@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 
-import { type Reply, readReply } from '../resp/reply.ts';
+import { type Reply, readReply } from '../../resp-client/reply.ts';
 import { quoted } from '../../server/resp/quoted.ts';
 import { human, json, plain, raw } from './show.ts';
 import { Input } from '../../formats/input.ts';

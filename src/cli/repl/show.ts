@@ -5,7 +5,7 @@
 import { type Json, JsonReply } from '../../server/json-reply.ts';
 import { quoted } from '../../server/resp/quoted.ts';
 import { visibleBytes } from '../visible.ts';
-import type { Reply } from '../resp/reply.ts';
+import type { Reply } from '../../resp-client/reply.ts';
 
 /** Returns a byte string without a trailing newline. */
 export type Show = (reply: Reply) => string;

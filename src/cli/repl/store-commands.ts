@@ -5,8 +5,8 @@ import type { Store } from '../../embedded/store.ts';
 import { ValueReply } from '../../embedded/value-reply.ts';
 import type { Described } from '../../server/commands/hints.ts';
 import { resolve } from '../../server/commands/table.ts';
-import type { Reply } from '../resp/reply.ts';
-import { replyOf } from '../resp/library-reply.ts';
+import type { Reply } from '../../resp-client/reply.ts';
+import { replyOf } from '../library-reply.ts';
 import { utf8Of } from '../../formats/text.ts';
 
 const OK: Reply = { type: 'status', text: 'OK' };

@@ -1,6 +1,6 @@
 /** What the REPL runs its commands on: a server, a file or a directory. */
 import type { Described } from '../../server/commands/hints.ts';
-import type { Reply } from '../resp/reply.ts';
+import type { Reply } from '../../resp-client/reply.ts';
 
 /** Prompts for a secret on the terminal, without echo. Resolves to null if there is no terminal. */
 export type AskSecret = (prompt: string) => Promise<string | null>;

@@ -8,12 +8,12 @@ import { createInterface, type Interface } from 'node:readline';
 import { Writable } from 'node:stream';
 import type { ReadStream, WriteStream } from 'node:tty';
 
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { visible, visibleBytes } from '../visible.ts';
 import { helpOn } from '../../server/commands/help.ts';
 import type { Hints } from '../../server/commands/hints.ts';
 import { appendHistory, HISTORY_LINES_MAX, mayBeKept, readHistory } from './history.ts';
-import type { Reply } from '../resp/reply.ts';
+import type { Reply } from '../../resp-client/reply.ts';
 import type { Outcome, ReplTarget } from './target.ts';
 import { readLine, WRONG_QUOTES } from './words.ts';
 import { utf8Of } from '../../formats/text.ts';

@@ -5,7 +5,7 @@ import { obstacleToFinalize, supportsShards } from '../../server/health/upgrade.
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, print, say } from '../visible.ts';
 import type { ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { shardsOf } from './follow.ts';

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SHARDS_PATH } from '../../server/http/shard-routes.ts';
 import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { note, visible } from '../visible.ts';
 import type { MoveStatus, ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import { moveLine, type Planned, problemLines } from './text.ts';

@@ -4,7 +4,7 @@ import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import type { ClusterSummary, ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { summaryOf } from '../../server/shards/admin/summary.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import type { ClusterReport, NodeReport, SharedAlarm } from '../node-report.ts';
 import { askMembers, fetchStatus } from '../query-nodes.ts';
 import { shardsOf } from './follow.ts';

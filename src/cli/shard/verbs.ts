@@ -10,7 +10,7 @@ import { BYTES_PER_SECOND_MIN, PAUSE_MS_MAX, SHARDS_PATH } from '../../server/ht
 import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { HEALTH } from '../status.ts';
 import { note, print, say } from '../visible.ts';
 import { readFlag, size, wholeNumber } from '../../server/config-values.ts';

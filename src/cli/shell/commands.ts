@@ -2,7 +2,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { replyCodeOf, UNREACHABLE_ADVICE } from '../../client/errors.ts';
 import { ConfigError } from '../../server/config-values.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { jsonOption } from '../options.ts';
 import { withTargetOptions } from '../target/options.ts';
 import { note } from '../visible.ts';

@@ -1,7 +1,7 @@
 /** What a command inherits from the caller of kvorum, where Node would not pass it on unchanged. */
 import { isUtf8 } from 'node:buffer';
 import { constants, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { HAS_PROC, tryRead } from './watchdog/proc.ts';
 
 const EVENT_LOOP_FILE = /^anon_inode:\[(?:eventpoll|eventfd|io_uring)\]$/;

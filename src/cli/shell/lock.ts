@@ -11,7 +11,7 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasCode } from '../../client/errors.ts';
 import { connect, type Grant } from '../../client/index.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { apiTargetOf } from '../target/target.ts';
 import { note } from '../visible.ts';
 import { EXIT, type LockFlags } from './flags.ts';

@@ -1,9 +1,9 @@
 /** `kvorum locks`: lists the locks that are held, with their holders. */
 import { errorOf, tryRequestNode } from '../../transport/node-request.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { ADDRESS_REMEDY } from '../address.ts';
+import { ADDRESS_REMEDY } from '../../resp-client/address.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { userHeaders } from '../target/login.ts';
 import { apiTargetOf } from '../target/target.ts';
 import { note, print, quotedBytes } from '../visible.ts';

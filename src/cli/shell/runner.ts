@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { programFile } from '../../server/package-files.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { note } from '../visible.ts';
 import { EXIT } from './flags.ts';
 import { deletedWorkingDirectory, inheritedStdio, inheritedVariables, requireUtf8 } from './inheritance.ts';

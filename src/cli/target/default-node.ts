@@ -2,8 +2,8 @@
  * A script may set `KVORUM_URL` for its own purposes, and rely on the default address in a command. So a
  * command that writes does not choose between the two if they lead to different clusters.
  */
-import { type Address, nameOf } from '../address.ts';
-import { CommandError } from '../command-error.ts';
+import { type Address, nameOf } from '../../resp-client/address.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { DEFAULT_ADDRESSES, type PortKind, URL_VARIABLE } from './defaults.ts';
 import { type Access, identify, type Identity } from './other-port.ts';
 

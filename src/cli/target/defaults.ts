@@ -1,5 +1,5 @@
 /** Where a command looks for its cluster if it has no address. */
-import type { Address } from '../address.ts';
+import type { Address } from '../../resp-client/address.ts';
 
 /** The two ports of a node. */
 export type PortKind = 'client' | 'http';

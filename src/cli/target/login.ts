@@ -6,15 +6,10 @@ import { messageOf } from '../../backup/errors.ts';
 import { SETTINGS, variableOf } from '../../server/config.ts';
 import { readOne } from '../../server/read-config.ts';
 import { readSecretFile } from '../../server/secret-text.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import type { TargetFlags } from './options.ts';
 import type { ClusterUrl } from './urls.ts';
-
-/** Credentials as text, not yet encoded as byte strings. */
-export interface Credentials {
-  readonly user: string;
-  readonly password: string | null;
-}
+import type { Credentials } from '../../resp-client/address.ts';
 
 /** A flag overrides the URL, which overrides a variable. */
 export class Login implements Credentials {

@@ -15,17 +15,18 @@ import {
   ADDRESS_REMEDY,
   CONNECT_MS_MAX,
   ConnectionLost,
+  type Credentials,
   distinct,
   nameOf,
   NEEDS_TLS,
-} from '../address.ts';
-import { CommandError, NoResponse } from '../command-error.ts';
+} from '../../resp-client/address.ts';
+import { CommandError, NoResponse } from '../../common/command-error.ts';
 import type { StatusReply } from '../node-report.ts';
 import { fetchStatus } from '../query-nodes.ts';
-import { Connection } from '../resp/connection.ts';
-import { itemsOf, pipeline, type Reply, ReplyError } from '../transfer/replies.ts';
+import { Connection } from '../../resp-client/connection.ts';
+import { pipeline, type Reply, ReplyError } from '../../resp-client/replies.ts';
 import type { PortKind } from './defaults.ts';
-import type { Credentials } from './login.ts';
+import { rejectSentinel } from '../../resp-client/sentinel-port.ts';
 
 /** How to get a node to describe itself. Credentials are read only if they are needed. */
 export interface Access {
@@ -76,14 +77,6 @@ async function httpPortOf(given: Address, access: Access): Promise<Address> {
   const found = await choose(candidates, { shard, node }, 'http', access);
   if (found !== null) return found;
   throw new CommandError(`${problem}, but ${noneOf(candidates, access)}; ${remedy}`);
-}
-
-/** Throws if the reply to ROLE is that of a Sentinel port. */
-export function rejectSentinel(address: Address, [role]: readonly Reply[]): void {
-  if (itemsOf(role)[0] === 'sentinel')
-    throw new CommandError(
-      `${nameOf(address)} is a Sentinel port; specify the client port or the HTTP port with --url`,
-    );
 }
 
 async function clientPortOf(given: Address, access: Access): Promise<Address> {

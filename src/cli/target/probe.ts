@@ -1,5 +1,5 @@
 /** Finds out which of a node's two ports an address is. No credentials are sent. */
-import { type Address, connectTo } from '../address.ts';
+import { type Address, connectTo } from '../../resp-client/address.ts';
 import type { PortKind } from './defaults.ts';
 
 const PROBE_MS_MAX = 2000;

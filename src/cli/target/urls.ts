@@ -1,7 +1,7 @@
 /** Parses the address of a cluster: `host:port`, `http(s)://…` or `redis(s)://…`, or a list of these. */
 import { hostOf, portOf } from '../../server/addresses.ts';
-import { type Address, addressOf } from '../address.ts';
-import { CommandError } from '../command-error.ts';
+import { type Address, addressOf } from '../../resp-client/address.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { note } from '../visible.ts';
 import { DEFAULT_HOST, type PortKind } from './defaults.ts';
 

@@ -9,10 +9,10 @@ import { holdsData } from '../../embedded/journal.ts';
 import { open, openCopy, type Store } from '../../embedded/store.ts';
 import { WalError } from '../../wal/errors.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
-import { CommandError } from '../command-error.ts';
-import { type Reply, ReplyError, plainOf } from './replies.ts';
-import type { ImportTarget } from './target.ts';
-import { replyOf } from '../resp/library-reply.ts';
+import { CommandError } from '../../common/command-error.ts';
+import { type Reply, ReplyError, plainOf } from '../../resp-client/replies.ts';
+import type { ImportTarget } from '../../transfer/cluster/target.ts';
+import { replyOf } from '../library-reply.ts';
 
 /**
  * A node's directory can't be used offline: only its cluster knows which entries of its log are committed.

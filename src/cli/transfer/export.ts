@@ -15,10 +15,10 @@ import {
 import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { portable } from '../../formats/rdb/values.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { Progress } from './progress.ts';
-import type { Origin } from './origin.ts';
+import type { Origin } from '../../transfer/data/origin.ts';
 import { toCommandError, throwCommandError } from '../system-error.ts';
 
 /** File name that stands for the standard output. */

@@ -31,12 +31,12 @@ import { described } from '../../formats/replay/checks.ts';
 import { runsAnywhere } from '../../formats/replay/databases.ts';
 import { PostponedExpiries } from '../../formats/replay/postponed-expiries.ts';
 import { isAlreadyRecorded } from '../../formats/replay/producers.ts';
-import { CommandError } from '../command-error.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
-import { type Reply, ReplyError } from './replies.ts';
+import { type Reply, ReplyError } from '../../resp-client/replies.ts';
 import { Progress } from './progress.ts';
 import { counted, Tally } from '../../files/tally.ts';
-import type { ImportTarget } from './target.ts';
+import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import { toCommandError } from '../system-error.ts';
 
 const OOM_REMEDY = 'free memory or disk space on the target, or raise its maxmemory or --memory';

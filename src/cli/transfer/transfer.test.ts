@@ -17,8 +17,8 @@ import { program, run } from '../program.ts';
 import { FileTarget } from '../repl/file-target.ts';
 import { exportFile } from './export.ts';
 import { importFile } from './import.ts';
-import { type Reply, ReplyError } from './replies.ts';
-import { offlineOrigin } from './origin.ts';
+import { type Reply, ReplyError } from '../../resp-client/replies.ts';
+import { offlineOrigin } from '../../transfer/data/origin.ts';
 import { Progress } from './progress.ts';
 import { Tally } from '../../files/tally.ts';
 

@@ -3,28 +3,28 @@ import { ambiguityWarning, classifyLocation } from '../../common/location.ts';
 import { DELIMITERS } from '../../formats/csv-export.ts';
 import { delimiterNamed, FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
 import { FileError } from '../../formats/input.ts';
-import { addressOf, ConnectionLost } from '../address.ts';
-import { CommandError } from '../command-error.ts';
+import { addressOf, ConnectionLost } from '../../resp-client/address.ts';
+import { CommandError } from '../../common/command-error.ts';
 import { splitUrls } from '../redact.ts';
 import { DEFAULT_HOST } from '../target/defaults.ts';
 import type { TargetFlags } from '../target/options.ts';
 import { type ClientTarget, clientTargetOf } from '../target/target.ts';
 import { note } from '../visible.ts';
 import { readFlag, readPath } from '../../server/config-values.ts';
-import { abilitiesOf } from './abilities.ts';
-import { ClusterLink } from './cluster-link.ts';
+import { abilitiesOf } from '../../transfer/cluster/abilities.ts';
+import { ClusterLink } from '../../transfer/cluster/cluster-link.ts';
 import { Directory } from './directory.ts';
 import { exportFile, JSON_NEEDS_FILE } from './export.ts';
 import type { CompareFlags, ExportFlags, ImportFlags, LiveFlags } from './flags.ts';
 import { importFile } from './import.ts';
-import { offlineOrigin, serverOrigin } from './origin.ts';
-import { SlotWriter } from './slot-writer.ts';
-import type { Connection } from '../resp/connection.ts';
+import { offlineOrigin, serverOrigin } from '../../transfer/data/origin.ts';
+import { SlotWriter } from '../../transfer/cluster/slot-writer.ts';
+import type { Connection } from '../../resp-client/connection.ts';
 
 const DATABASE = /^\d{1,9}$/;
 
 export async function compareWith(url: string, flags: CompareFlags): Promise<void> {
-  const { compareLive } = await import('./live/verbs.ts');
+  const { compareLive } = await import('./live.ts');
   return compareLive(url, flags, await serverOf(flags, '--to', flags.to));
 }
 
@@ -42,13 +42,13 @@ function isLive(file: string | undefined, flags: LiveFlags): boolean {
 
 export async function importInto(file: string | undefined, flags: ImportFlags): Promise<void> {
   if (!isLive(file, flags)) return importFromFile(file as string, flags);
-  const { transferLive } = await import('./live/verbs.ts');
+  const { transferLive } = await import('./live.ts');
   return transferLive('import', file, flags, await serverOf(flags, '--to', flags.to));
 }
 
 export async function exportFrom(file: string | undefined, flags: ExportFlags): Promise<void> {
   if (!isLive(file, flags)) return exportToFile(file as string, flags);
-  const { transferLive } = await import('./live/verbs.ts');
+  const { transferLive } = await import('./live.ts');
   return transferLive('export', file, flags, await serverOf(flags, '--from', flags.from));
 }
 
@@ -164,7 +164,7 @@ async function exportToFile(file: string, flags: ExportFlags): Promise<void> {
   try {
     const origin =
       source instanceof ClusterLink
-        ? await serverOrigin(source, opened)
+        ? await serverOrigin(source, opened, note)
         : await offlineOrigin((requests) => source.read(requests));
     await exportFile(origin, file, { format, lossy, database, table, json });
   } catch (error) {

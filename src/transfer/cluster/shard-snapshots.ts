@@ -1,0 +1,142 @@
+/**
+ * Exports several shards, with one snapshot of each. All snapshots start at about the same time, and each
+ * lists its slots. They are accepted only if they cover every slot exactly once, so a slot migration neither
+ * loses nor duplicates keys.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { coverOf, EVERY_SLOT } from '../../backup/shard-part.ts';
+import type { Entry } from '../../formats/format.ts';
+import { CorruptFile, Input } from '../../formats/input.ts';
+import { readParts, readVersion } from '../../formats/rdb/parts.ts';
+import { type Address, ConnectionLost, nameOf } from '../../resp-client/address.ts';
+import { CommandError } from '../../common/command-error.ts';
+import { type ClusterLink, RETRYABLE_CODES } from './cluster-link.ts';
+import { ReplyError, IDLE_TIMEOUT_MS, pipeline, plainOf } from '../../resp-client/replies.ts';
+import type { Connection } from '../../resp-client/connection.ts';
+
+const PAUSE_MS = 100;
+const RETRY_TIMEOUT_MS = 30_000;
+/** Bytes to read from one shard before switching to the next. A node disconnects a reader that stalls. */
+const TURN_BYTES = 256 * 1024;
+
+export const NEEDS_PERMISSIONS =
+  'an export of several shards needs a user with +sync +replconf +cluster|slots %R~*';
+
+/** An RDB stream whose header has been read, up to and including the version. */
+export interface Snapshot {
+  readonly input: Input;
+  readonly version: number;
+  /** The slots whose keys it holds, such as `0-99,200`. */
+  readonly slots: string;
+}
+
+/**
+ * Requests an RDB snapshot from a kvorum node. Returns the stream, or the error reply. Afterwards the
+ * connection can only be closed.
+ */
+export async function requestSnapshot(node: Connection): Promise<Snapshot | ReplyError> {
+  // A release without shards rejects the second REPLCONF.
+  const [agreed, namesSlots] = await pipeline(node, [
+    ['REPLCONF', 'capa', 'eof', 'rdb-only', '1'],
+    ['REPLCONF', 'kvorum-slots', '1'],
+  ]);
+  if (agreed instanceof ReplyError) return agreed;
+  const [reply, bytes] = await node.download(['SYNC'], IDLE_TIMEOUT_MS);
+  const start = plainOf(reply);
+  if (start instanceof ReplyError) return start;
+  const slots = namesSlots === 'OK' ? ((start as string).split(' ')[1] ?? '') : EVERY_SLOT;
+  const input = new Input(node.name, bytes);
+  return { input, version: await readVersion(input), slots };
+}
+
+/** `opened`: receives the connections, which the caller must close. */
+export async function snapshotsOfShards(link: ClusterLink, opened: Connection[]): Promise<Snapshot[]> {
+  const deadline = performance.now() + RETRY_TIMEOUT_MS;
+  for (let attempt = 0; ; attempt++) {
+    const ranges = await link.slots();
+    if (ranges instanceof ReplyError) throw new CommandError(`${ranges.text}; ${NEEDS_PERMISSIONS}`);
+    const shards = new Map(ranges.map(({ nodes }) => [nodes.map(nameOf).join(), nodes]));
+    // Each attempt uses the next node of each shard.
+    const asked = [...shards.values()].flatMap((nodes) => nodes[attempt % nodes.length] ?? []);
+    const results = await Promise.all(asked.map((address) => snapshotAt(link, address, opened)));
+    const snapshots = results.filter((result) => typeof result !== 'string');
+    const { missing, overlaps } = coverOf(snapshots.map(({ slots }) => slots));
+    if (missing === '' && !overlaps) return snapshots;
+    for (const node of opened.splice(0)) node.close();
+    if (performance.now() > deadline) {
+      const what = overlaps ? 'two shards sent the same slots' : `no shard sent the slots ${missing}`;
+      const problems = results.filter((result) => typeof result === 'string');
+      throw new CommandError(
+        `${[`for ${RETRY_TIMEOUT_MS / 1000} s ${what}`, ...problems].join('; ')}; see kvorum shard status; nothing was exported`,
+      );
+    }
+    await sleep(PAUSE_MS);
+  }
+}
+
+/** Resolves to an error message if another attempt may succeed. */
+async function snapshotAt(
+  link: ClusterLink,
+  address: Address,
+  opened: Connection[],
+): Promise<Snapshot | string> {
+  try {
+    const node = await link.direct(address);
+    opened.push(node);
+    const snapshot = await requestSnapshot(node);
+    if (!(snapshot instanceof ReplyError)) return snapshot;
+    const message = `${nameOf(address)} replied: ${snapshot.text}`;
+    if (RETRYABLE_CODES.has(snapshot.code)) return message;
+    throw new CommandError(`${message}; ${NEEDS_PERMISSIONS}`);
+  } catch (error) {
+    if (error instanceof ConnectionLost || error instanceof CorruptFile) return error.message;
+    throw error;
+  }
+}
+
+/**
+ * Yields the function libraries, which are the same in all shards, and the keys. `sizes`: receives the number
+ * of keys per database.
+ */
+export async function* entriesOfShards(
+  snapshots: readonly Snapshot[],
+  only: number | null,
+  sizes: Map<number, number>,
+): AsyncGenerator<Entry> {
+  const turns = snapshots.map(({ input, version }) => ({ input, entries: entriesIn(input, version, null) }));
+  for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
+    const { input, entries } = turn;
+    const end = input.offset + TURN_BYTES;
+    for (let next = await entries.next(); next.done !== true; next = await entries.next()) {
+      const entry = next.value;
+      if (entry.kind !== 'library') {
+        const database = entry.database ?? 0;
+        sizes.set(database, (sizes.get(database) ?? 0) + 1);
+        if (database === (only ?? database)) yield entry;
+      } else if (input === snapshots[0]?.input) yield entry;
+      if (input.offset < end) continue;
+      turns.push(turn);
+      break;
+    }
+  }
+}
+
+export async function* entriesIn(
+  snapshot: Input,
+  version: number,
+  only: number | null,
+): AsyncGenerator<Entry> {
+  try {
+    for await (const part of readParts(snapshot, version, Infinity)) {
+      if (part.kind === 'library') yield part;
+      else if (part.kind === 'value' && part.database === (only ?? part.database))
+        yield { ...part, kind: 'dump', dump: part.dump.toString('latin1') };
+    }
+  } catch (error) {
+    if (!(error instanceof CorruptFile) || error.wholeTo === null) throw error;
+    throw new CommandError(
+      `${snapshot.file} sent an incomplete snapshot; see the log of that node, and export again`,
+      { cause: error },
+    );
+  }
+}

@@ -1,0 +1,12 @@
+/** Target of an import. */
+import type { Reply } from '../../resp-client/replies.ts';
+
+export interface ImportTarget {
+  /**
+   * Runs commands in order, atomically if the target supports that. Returns null if the replies are not
+   * known.
+   */
+  run(commands: readonly (readonly string[])[]): Promise<readonly Reply[] | null>;
+  /** Closes the target. All commands that ran are then as durable as the target makes them. */
+  close(): Promise<void>;
+}

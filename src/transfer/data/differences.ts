@@ -1,0 +1,54 @@
+/** Finds the keys that differ between two data sets, in one pass over each. */
+import { createHash } from 'node:crypto';
+import { inDatabase, type DataSet } from './data-set.ts';
+import { differenceOf, type Fingerprint, fingerprintOf } from '../../formats/fingerprint.ts';
+
+export type Fingerprints = ReadonlyMap<string, Fingerprint>;
+
+export async function fingerprintsOf(
+  data: DataSet,
+  database: number,
+  keys: readonly string[],
+): Promise<Fingerprints> {
+  const found = new Map<string, Fingerprint>();
+  for await (const { dumps } of data.read(database, keys))
+    for (const dump of dumps.values()) {
+      const fingerprint = fingerprintOf(dump, Date.now(), createHash('sha256'));
+      if (fingerprint !== undefined) found.set(dump.key, fingerprint);
+    }
+  return found;
+}
+
+export interface Page {
+  readonly database: number;
+  /** The keys that differ, or have changed between the two reads. */
+  readonly keys: readonly string[];
+  /** The number of keys that were compared. */
+  readonly count: number;
+}
+
+/** `withStreams`: whether all streams count as different, because fingerprints omit parts of them. */
+export async function* differences(
+  source: DataSet,
+  target: DataSet,
+  withStreams = false,
+): AsyncGenerator<Page> {
+  const databases = new Set([...(await source.sizes()).keys(), ...(await target.sizes()).keys()]);
+  for (const database of databases) {
+    for await (const page of source.keys(database)) {
+      const [a, b] = await Promise.all([
+        fingerprintsOf(source, database, page),
+        fingerprintsOf(target, database, page),
+      ]);
+      const differs = (key: string): boolean =>
+        differenceOf(a.get(key), b.get(key)) !== null || (withStreams && a.get(key)?.type === 'stream');
+      yield { database, keys: page.filter(differs), count: a.size };
+    }
+    for await (const page of target.keys(database))
+      for (const [{ ask }, own] of source.byPart(page)) {
+        const replies = await inDatabase(ask, database)(own.map((key) => ['EXISTS', key]));
+        const keys = own.filter((_, at) => replies[at] !== 1);
+        yield { database, keys, count: 0 };
+      }
+  }
+}

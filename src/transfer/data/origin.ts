@@ -1,0 +1,203 @@
+/**
+ * The sources of an export. kvorum sends a point-in-time snapshot of each shard. Redis is scanned, database
+ * by database and shard by shard: that does not fork its process, and works where SYNC is disabled.
+ */
+import { EVERY_SLOT } from '../../backup/shard-part.ts';
+import type { Entry } from '../../formats/format.ts';
+import { CommandError } from '../../common/command-error.ts';
+import type { Note } from '../reporter.ts';
+import type { ClusterLink } from '../cluster/cluster-link.ts';
+import { forbidsDatabase, itemsOf, ReplyError, pipeline } from '../../resp-client/replies.ts';
+import { librariesOf, type Read, scan, sizeOf } from './scan.ts';
+import {
+  entriesIn,
+  entriesOfShards,
+  NEEDS_PERMISSIONS,
+  snapshotsOfShards,
+  requestSnapshot,
+} from '../cluster/shard-snapshots.ts';
+import type { Connection } from '../../resp-client/connection.ts';
+
+/** Number of databases to try if INFO does not list them: the most that kvorum supports. */
+const TRIED_DATABASES_MAX = 1024;
+
+export interface Origin {
+  /**
+   * Number of keys in each database, at about the time of the export. With several shards: the keys read so
+   * far.
+   */
+  readonly sizes: ReadonlyMap<number, number>;
+  /** Why the export is not a point-in-time copy; null if it is. */
+  readonly caveat: string | null;
+  /** The RDB version that the entries need. If it is not null, the entries can be read only once. */
+  readonly version: number | null;
+  /** Yields the libraries, and the keys of one database or of all. */
+  entries(only: number | null): AsyncIterable<Entry>;
+}
+
+/** One database of one shard. */
+interface ShardDatabase {
+  readonly database: number;
+  readonly read: Read;
+  readonly size: number;
+}
+
+/** Returns the origin for a store without concurrent writes. */
+export async function offlineOrigin(read: Read): Promise<Origin> {
+  return scanned(read, [{ database: 0, read, size: await sizeOf(read) }], null);
+}
+
+/** `opened`: receives any extra connections, which the caller must close. */
+export async function serverOrigin(link: ClusterLink, opened: Connection[], note: Note): Promise<Origin> {
+  const ask: Read = (requests) => link.ask(requests);
+  const [known] = await ask([['COMMAND', 'INFO', 'kvorum.session']]);
+  const isKvorum = itemsOf(itemsOf(known)[0]).length > 0;
+  if (!isKvorum && link.shards.length > 0) return redisClusterOrigin(link, opened, note);
+  if (link.shards.length > 1) return originOfShards(link, opened);
+  // Try every database of a kvorum node, because INFO on a follower may be stale.
+  const databases = await selectableDatabases(ask, isKvorum ? null : await listedDatabases(ask), note);
+  const places = await placesOf((requests) => link.read(requests), databases);
+  if (!isKvorum) return scanned(ask, places, 'the server was scanned');
+  const node = await link.direct();
+  opened.push(node);
+  const snapshot = await requestSnapshot(node);
+  if (snapshot instanceof ReplyError) {
+    if (await mayHaveShards(link)) return originOfShards(link, opened);
+    return scanned(ask, places, `a snapshot was rejected (${snapshot.text})`, async () => {
+      if (await mayHaveShards(link))
+        throw new CommandError(`a shard may have been added, so keys may be missing; ${NEEDS_PERMISSIONS}`);
+    });
+  }
+  const { input, version, slots } = snapshot;
+  if (slots !== EVERY_SLOT) return originOfShards(link, opened);
+  return {
+    sizes: sizesOf(places),
+    caveat: null,
+    version,
+    entries: (only) => entriesIn(input, version, only),
+  };
+}
+
+async function originOfShards(link: ClusterLink, opened: Connection[]): Promise<Origin> {
+  for (const node of opened.splice(0)) node.close();
+  const snapshots = await snapshotsOfShards(link, opened);
+  const sizes = new Map<number, number>();
+  return {
+    sizes,
+    caveat:
+      snapshots.length === 1
+        ? null
+        : `each of the ${snapshots.length} shards sent a snapshot of its own point in time`,
+    version: Math.max(...snapshots.map(({ version }) => version)),
+    entries: (only) => entriesOfShards(snapshots, only, sizes),
+  };
+}
+
+/**
+ * Whether the cluster may have several shards. If the user may not run CLUSTER SHARDS, sends cross-slot
+ * requests instead: a cluster that accepts them has only one shard. A proxy rejects only the second.
+ */
+async function mayHaveShards(link: ClusterLink): Promise<boolean> {
+  const count = await link.shardCount();
+  if (count !== null) return count > 1;
+  const replies = await link.ask([
+    ['EXISTS', '{a}', '{b}'],
+    ['SINTERCARD', '2', '{a}', '{b}', 'LIMIT', '1'],
+  ]);
+  return replies.some((reply) => reply instanceof ReplyError && reply.code === 'CROSSSLOT');
+}
+
+/** Redis Cluster rejects cross-slot transactions, so its reads are only pipelined. */
+async function redisClusterOrigin(link: ClusterLink, opened: Connection[], note: Note): Promise<Origin> {
+  const ask: Read = (requests) => link.ask(requests);
+  const owners = async (): Promise<string> => {
+    const [slots] = await ask([['CLUSTER', 'SLOTS']]);
+    return itemsOf(slots)
+      .map((range) => JSON.stringify(itemsOf(range).slice(0, 3)))
+      .sort()
+      .join();
+  };
+  const before = await owners();
+  const places: ShardDatabase[] = [];
+  for (const address of link.shards) {
+    const node = await link.direct(address);
+    opened.push(node);
+    const read: Read = (requests) => pipeline(node, requests);
+    places.push(...(await placesOf(read, await selectableDatabases(read, await listedDatabases(read), note))));
+  }
+  return scanned(ask, places, `${opened.length} shards were scanned`, async () => {
+    if ((await owners()) !== before)
+      throw new CommandError(
+        'slots have moved between shards, so keys may be missing; export again when the migration has finished',
+      );
+  });
+}
+
+/** `verify`: called after the scan; rejects if it may have missed keys. */
+function scanned(
+  read: Read,
+  places: readonly ShardDatabase[],
+  caveat: string | null,
+  verify?: () => Promise<void>,
+): Origin {
+  return {
+    sizes: sizesOf(places),
+    caveat,
+    version: null,
+    async *entries(only) {
+      yield* librariesOf(read);
+      for (const place of places)
+        if (place.database === (only ?? place.database)) yield* scan(place.read, place.database);
+      await verify?.();
+    },
+  };
+}
+
+function sizesOf(places: readonly ShardDatabase[]): Map<number, number> {
+  const sizes = new Map<number, number>();
+  for (const { database, size } of places) sizes.set(database, (sizes.get(database) ?? 0) + size);
+  return sizes;
+}
+
+/** Omits empty databases. Each batch of reads selects its database, because the connection may be new. */
+async function placesOf(step: Read, databases: readonly number[]): Promise<ShardDatabase[]> {
+  const places: ShardDatabase[] = [];
+  for (const database of databases) {
+    const selecting: Read = async (requests) => {
+      const [selected, ...replies] = await step([['SELECT', String(database)], ...requests]);
+      if (selected instanceof ReplyError && selected.code !== 'EXECABORT')
+        throw new CommandError(`SELECT ${database} was rejected: ${selected.text}`);
+      return replies;
+    };
+    const read = database === 0 && databases.length === 1 ? step : selecting;
+    const size = await sizeOf(read);
+    if (size > 0) places.push({ database, read, size });
+  }
+  return places;
+}
+
+/** Returns the databases that have keys; null if the user may not run INFO. */
+async function listedDatabases(ask: Read): Promise<number[] | null> {
+  const [info] = await ask([['INFO', 'keyspace']]);
+  return typeof info === 'string'
+    ? Array.from(info.matchAll(/^db(\d+):/gm), ([, number]) => Number(number))
+    : null;
+}
+
+async function selectableDatabases(ask: Read, listed: readonly number[] | null, note: Note): Promise<number[]> {
+  const databases: number[] = [];
+  let forbidden = false;
+  for (const database of listed ?? Array(TRIED_DATABASES_MAX).keys()) {
+    const [reply] = await ask([['SELECT', String(database)]]);
+    if (!(reply instanceof ReplyError) || (database === 0 && !forbidsDatabase(reply)))
+      databases.push(database);
+    else if (reply.code === 'NOPERM') forbidden = true;
+    else if (listed === null) break;
+    else throw new CommandError(`SELECT ${database} was rejected: ${reply.text}`);
+  }
+  if (forbidden && databases.length === 0)
+    throw new CommandError('this user may not select any database that has keys; pass another --user');
+  if (forbidden)
+    note(`this user may select only the databases ${databases.join(', ')}; any others are left out`);
+  return databases;
+}
