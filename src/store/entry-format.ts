@@ -78,6 +78,8 @@ export const FORMAT_OF = {
 
   /** Forwarded writes have a term and a deadline. */
   forwardingDeadlines: 10,
+  /** The cutover of a live import or export can be undone. */
+  cutoverUndo: 10,
   /** A proxy can ask the leader how many nodes have an entry. */
   replicaCounts: 10,
   /** The leader hands back forwarded requests that have large replies before a write, or wait for a slice. */

@@ -509,11 +509,14 @@ export class StateMachine extends StoreState {
   /** Removes those of the keys that have expired by the entry's time, and expired parts of collections. */
   expire(keys: readonly string[], database = 0): void {
     invariant(this.entry !== 0, 'cannot expire keys outside an entry');
-    if (this.shard.transfer.isReadOnly) return;
+    const { transfer } = this.shard;
+    if (transfer.isReadOnly) return;
+    const { lastChange } = transfer;
     let parts = PARTS_EXPIRED_MAX;
     for (const key of keys)
       if (this.shard.transactions.lockOfKey(key) === undefined)
         parts -= this.databases.at(database).expire(key, this.logTime, parts);
+    transfer.expiredAfter(lastChange);
   }
 
   /** Removes keys that the leader has chosen, to free memory. */

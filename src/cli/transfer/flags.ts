@@ -16,6 +16,8 @@ export interface LiveFlags extends RedisFlags, JsonFlag {
   readonly scan?: true;
   readonly check?: true;
   readonly cutover?: true;
+  readonly compare?: boolean;
+  readonly undo?: true;
   readonly force?: true;
   readonly abandon?: true;
   readonly replace?: true;

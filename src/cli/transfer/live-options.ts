@@ -32,6 +32,11 @@ export function withLiveOptions(command: Command): Command {
       'scan',
       'check',
     ]),
+    new Option('--no-compare', 'with --cutover: do not compare all keys first'),
+    new Option(
+      '--undo',
+      'give the writes back to the source, after a cutover that no client has followed',
+    ).conflicts(['follow', 'scan', 'check', 'cutover', 'abandon']),
     new Option(
       '--abandon',
       isImport
@@ -42,10 +47,10 @@ export function withLiveOptions(command: Command): Command {
     ...(isImport
       ? [
           new Option('--scan', 'like --follow, but with SCAN and keyspace notifications instead of PSYNC'),
-          new Option('--check', 'only report what would not fit or carry over').conflicts('follow'),
+          new Option('--check', 'only report what would not work, fit or carry over').conflicts('follow'),
           new Option(
             '--force',
-            'with --cutover: do not contact Redis, because it is lost or its clients are stopped',
+            'with --cutover: do not contact Redis, because it is lost or its clients are stopped; with --undo: even if the cluster is lost',
           ),
           new Option(
             '--spool <size>',

@@ -16,64 +16,133 @@ import {
   transferCall,
   type TransferStatus,
 } from '../../transfer/cluster/copier.ts';
-import { cutOver, forceCutover } from '../../transfer/cutover/cutover.ts';
+import { cutOver, type CutoverOptions } from '../../transfer/cutover/cutover.ts';
 import { preflight } from '../../transfer/check/preflight.ts';
-import { Redis, type RedisTarget } from '../../transfer/redis/redis.ts';
-import { follow } from '../../transfer/follow.ts';
+import { Redis } from '../../transfer/redis/redis.ts';
+import { Follower } from '../../transfer/follow.ts';
+import type { Job } from '../../transfer/attempt.ts';
+import { forceCutover, type ForcedResult } from '../../transfer/cutover/force.ts';
+import { undoCutover } from '../../transfer/cutover/undo.ts';
+import { removeFence } from '../../transfer/redis/fence.ts';
+import { labelOf, type RedisTarget } from '../../transfer/redis/node.ts';
+import { type Direction, phaseOf } from '../../transfer/state-machine.ts';
 
 const SPOOL_DEFAULT = '4gb';
+const INCOMPLETE =
+  'warning: --lossy has left out some items, so the target does not have everything; see kvorum compare';
 
 export async function transferLive(
-  direction: 'import' | 'export',
+  direction: Direction,
   url: string | undefined,
   flags: LiveFlags,
   cluster: ClientTarget,
 ): Promise<void> {
   const spoolBytesMax = readFlag('--spool', flags.spool ?? SPOOL_DEFAULT, size(2 ** 20, 2 ** 50));
   await withLinks(cluster, async (open) => {
+    if (
+      flags.undo === true &&
+      flags.force === true &&
+      (await open()
+        .then(statusOf)
+        .catch(() => null)) === null
+    )
+      return releaseRedis(await redisTargetOf(url ?? '', flags), flags);
     const link = await open();
-    const clusterId = await requireTransfers(link);
+    const context = { direction, link, clusterId: await requireTransfers(link), flags, note };
     if (flags.abandon === true) return abandon(direction, link, flags);
-    if (flags.force === true) return forceCutover({ link, clusterId, note, print: print.bind(null, flags) });
+    if (flags.cutover === true && flags.force === true)
+      return reportForced(await forceCutover(context), flags);
     const target = await redisTargetOf(url ?? '', flags);
-    if (flags.cutover === true)
-      return withRedis(target, (redis) =>
-        cutOver(direction, redis, { link, clusterId, note, print: print.bind(null, flags) }),
-      ).catch((error: unknown) => {
-        if (!(error instanceof ConnectionLost) || direction === 'export') throw error;
-        throw new CommandError(`Redis: ${error.message}; if it is lost for good, add --force`, {
-          cause: error,
-        });
-      });
-    if (flags.check !== true) {
-      const leftOut = await follow({
-        direction,
-        target,
-        link,
-        batchLink: await open(),
-        clusterId,
-        flags,
-        spoolBytesMax,
-        note,
-      });
-      return print(flags, { finished: true, leftOut }, [`the cutover has ended the ${direction}`]);
-    }
-    const found = await withRedis(target, async (redis) =>
-      preflight(redis, link, await abilitiesOf(link), flags),
-    );
-    print(flags, found, [
-      `source: ${found.source}`,
-      ...found.errors.map((error) => `error: ${error}`),
-      ...found.warnings.map((warning) => `warning: ${warning}`),
-      found.errors.length === 0 ? 'the import can start' : "the import can't start",
-    ]);
-    if (found.errors.length > 0) process.exitCode = 1;
+    if (flags.undo === true) return undo(target, context, flags);
+    if (flags.cutover === true) return cutOverAndReport(target, context, flags);
+    if (flags.check === true) return check(target, link, flags);
+    return follow({ ...context, target, batchLink: await open(), spoolBytesMax }, flags);
   });
 }
 
-async function abandon(direction: 'import' | 'export', link: ClusterLink, flags: LiveFlags): Promise<void> {
+async function check(target: RedisTarget, link: ClusterLink, flags: LiveFlags): Promise<void> {
+  const abilities = await abilitiesOf(link);
+  const found = await withRedis(target, (redis) => preflight({ redis, link, abilities, flags }));
+  print(flags, found, [
+    `source: ${found.source}`,
+    ...found.errors.map((error) => `error: ${error}`),
+    ...found.warnings.map((warning) => `warning: ${warning}`),
+    ...found.unexamined.map((item) => `not examined: ${item}`),
+    found.errors.length === 0 ? 'the import can start' : "the import can't start",
+  ]);
+  if (found.errors.length > 0) process.exitCode = 1;
+}
+
+async function follow(job: Job, flags: LiveFlags): Promise<void> {
+  const follower = new Follower(job);
+  process.once('SIGINT', () => {
+    if (follower.exitAdvice !== null) note(follower.exitAdvice);
+    process.kill(process.pid, 'SIGINT');
+  });
+  const leftOut = await follower.run();
+  print(flags, { finished: true, leftOut }, [`the cutover has ended the ${job.direction}`]);
+}
+
+async function cutOverAndReport(
+  target: RedisTarget,
+  options: CutoverOptions,
+  flags: LiveFlags,
+): Promise<void> {
+  const { direction } = options;
+  const result = await withRedis(target, (redis) => cutOver(redis, options)).catch((error: unknown) => {
+    if (!(error instanceof ConnectionLost)) throw error;
+    const force = direction === 'import' ? '; if it is lost for good, add --force' : '';
+    throw new CommandError(`Redis: ${error.message}; run the cutover again when it is back${force}`, {
+      cause: error,
+    });
+  });
+  if (result === null) return reportFinished(direction, flags);
+  if (!result.complete) note(INCOMPLETE);
+  const [all, time] = [result.complete ? 'all of them' : 'the rest', `${result.seconds.toFixed(1)} s`];
+  print(flags, { finished: true, ...result }, [
+    direction === 'import'
+      ? `writes at the source are paused; the cluster has ${all} and accepts writes (${time}). Move your clients now`
+      : `the cluster is read-only; Redis has ${result.complete ? 'all its writes' : all} (${time}). Move your clients now`,
+  ]);
+}
+
+function reportForced(result: ForcedResult | null, flags: LiveFlags): void {
+  if (result === null) return reportFinished('import', flags);
+  if (!result.complete) note(INCOMPLETE);
+  print(flags, { finished: true, upTo: result.upTo }, [
+    `the cluster accepts writes. It has those of Redis up to about ${result.upTo}; Redis was not paused, and later writes there are lost`,
+  ]);
+}
+
+function reportFinished(direction: Direction, flags: LiveFlags): void {
+  print(flags, { finished: true }, [`the cutover of the ${direction} has already finished`]);
+}
+
+async function undo(target: RedisTarget, options: CutoverOptions, flags: LiveFlags): Promise<void> {
+  const { direction } = options;
+  await withRedis(target, (redis) => undoCutover(direction, redis, labelOf(target), options));
+  const state =
+    direction === 'import'
+      ? 'Redis accepts writes, and the cluster is read-only'
+      : 'the cluster accepts writes';
+  print(flags, { undone: true }, [
+    `${state}. If the ${direction} is not running, continue it with --follow, or end it with --abandon`,
+  ]);
+}
+
+/** `--undo --force`, if the cluster can't be asked or has no transfer. */
+async function releaseRedis(target: RedisTarget, flags: LiveFlags): Promise<void> {
+  for (const warning of await withRedis(target, removeFence)) note(`warning: ${warning}`);
+  print(flags, { undone: true }, [
+    'Redis accepts writes, and has none that the cluster has accepted. Make sure that no client uses the cluster',
+  ]);
+}
+
+async function abandon(direction: Direction, link: ClusterLink, flags: LiveFlags): Promise<void> {
   const status = await statusOf(link);
   await transferCall(link, 'ABANDON', direction);
+  if (phaseOf('import', status) === 'cutover')
+    note('warning: a cutover had begun, so Redis may be paused; run kvorum import redis://… --undo --force');
   print(flags, { abandoned: status !== null }, [describeAbandoned(status)]);
 }
 
@@ -84,7 +153,7 @@ function describeAbandoned(status: TransferStatus | null): string {
       ? 'the cluster accepts writes again, and so does Redis: make sure that your clients use only one of them'
       : 'the export was abandoned, and Redis is no longer kept current';
   return status.isFinished
-    ? 'the data stays, because the import had finished. An export now needs a full copy. Redis stays paused until CLIENT UNPAUSE'
+    ? 'the data stays, because the import had finished. An export now needs a full copy. Redis stays paused until kvorum import redis://… --undo --force'
     : 'the import was abandoned: its copy is deleted, and the cluster accepts writes';
 }
 
@@ -119,7 +188,7 @@ async function withLinks(
 }
 
 async function withRedis<T>(target: RedisTarget, use: (redis: Redis) => Promise<T>): Promise<T> {
-  const redis = await Redis.open(target);
+  const redis = await Redis.openWhenReady(target);
   return use(redis).finally(() => redis.close());
 }
 

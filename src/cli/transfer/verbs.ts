@@ -30,10 +30,11 @@ export async function compareWith(url: string, flags: CompareFlags): Promise<voi
 
 /** Returns false if the command is for a file. */
 function isLive(file: string | undefined, flags: LiveFlags): boolean {
-  const { follow, scan, check, cutover, abandon, force, replace } = flags;
-  if (force === true && cutover !== true) throw new CommandError('--force needs --cutover');
+  const { follow, scan, check, cutover, undo, abandon, force, replace } = flags;
+  if (force === true && (cutover ?? undo) !== true)
+    throw new CommandError('--force needs --cutover or --undo');
   if (replace === true && (follow ?? scan) !== true) throw new CommandError('--replace needs --follow');
-  if ((follow ?? scan ?? check ?? cutover ?? abandon) === true) return true;
+  if ((follow ?? scan ?? check ?? cutover ?? undo ?? abandon) === true) return true;
   if (file === undefined) throw new CommandError('specify a file, or the URL of Redis and --follow');
   if (/^rediss?:\/\//i.test(file))
     throw new CommandError('with the URL of Redis, pass --follow to copy the data, and later --cutover');

@@ -425,6 +425,7 @@ function raft(_port: PortContext, status: NodeStatus): Fields {
     ['raft_members', status.members.length],
     ['raft_clock_offset_ms', status.clockOffsetMs],
     ['raft_cluster_version', status.clusterVersion],
+    ['raft_sentinel_port', status.members.find(({ self }) => self)?.client?.sentinelPort ?? 0],
   ];
 }
 

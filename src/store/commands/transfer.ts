@@ -130,10 +130,30 @@ const runBatch: Run = (context, args, reply) => {
   reply.bulk(state.cutover);
 };
 
+/** Reopens a finished transfer, which then has no copier. */
+function undoCutover({ shard }: Context, cutover: string): void {
+  const { transfer } = shard;
+  if (transfer.isActive) return;
+  if (transfer.state?.cutover !== cutover) rejectWith('ERR the transfer has not finished with this cutover');
+  const { expiries, ...state } = transfer.state;
+  const isImport = state.direction === 'import';
+  if (shard.hasOthers) rejectWith('ERR the cluster has got another shard since the cutover');
+  if (isImport && (transfer.changes === null || expiries === undefined))
+    rejectWith('ERR the cluster no longer knows whether its data has changed since the cutover');
+  if (isImport && expiries !== transfer.lastChange)
+    rejectWith('ERR the data of the cluster has changed since the cutover');
+  transfer.update({ ...state, copier: '', cutover: '', isFinished: false }, isImport ? null : new Changes());
+}
+
 const runCutover: Run = (context, [, , step = '', name, identity, ...rest], reply) => {
   const { transfer } = context.shard;
   const cutover = textArgument(name);
   const word = step.toLowerCase();
+  const canUndo = context.format >= FORMAT_OF.cutoverUndo;
+  if (word === 'undo' && canUndo && identity === undefined) {
+    undoCutover(context, cutover);
+    return reply.ok();
+  }
   if (cutover === '' || rest.length > 0 || !['begin', 'cancel', 'finish'].includes(word))
     rejectWith(SYNTAX_ERROR);
   if (word === 'finish' && transfer.state?.isFinished === true && transfer.state.cutover === cutover)
@@ -147,10 +167,13 @@ const runCutover: Run = (context, [, , step = '', name, identity, ...rest], repl
     rejectWith(`INCOMPLETE ${described(state)} has not copied everything`);
   else {
     const changes = state.direction === 'import' ? new Changes() : null;
-    transfer.update(
-      { ...state, identity: textArgument(identity), isFinished: true, reportedAt: context.now },
-      changes,
-    );
+    const finished = {
+      ...state,
+      identity: textArgument(identity),
+      isFinished: true,
+      reportedAt: context.now,
+    };
+    transfer.update(canUndo ? { ...finished, expiries: 0 } : finished, changes);
   }
   reply.ok();
 };
@@ -188,7 +211,7 @@ const runChanges: Run = ({ shard: { transfer } }, args, reply) => {
     if (found.push(change) === CHANGES_MAX || bytes > CHANGES_REPLY_BYTES) break;
   }
   reply.array(1 + found.length);
-  reply.integer(transfer.changes?.last ?? 0);
+  reply.integer(transfer.lastChange);
   for (const { number, subject, name } of found) {
     reply.array(3);
     reply.integer(number);
@@ -240,7 +263,7 @@ export const transferSubcommands: readonly DataCommand[] = commandsOf('kvorum', 
     ...control,
     name: 'kvorum.transfer|cutover',
     arity: -4,
-    usage: 'BEGIN|CANCEL|FINISH <name> [<identity>]',
+    usage: 'BEGIN|CANCEL|FINISH|UNDO <name> [<identity>]',
     summary: 'Performs a step of the cutover that ends a transfer.',
     run: runCutover,
   },

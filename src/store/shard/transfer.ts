@@ -10,6 +10,8 @@
  *   export:         tracks changes             read-only                 read-only
  * ```
  *
+ * CUTOVER CANCEL leads back to copying, and so does CUTOVER UNDO until a client has changed the data.
+ *
  * While the cluster is read-only, no key expires or is evicted either. An import gets the deletions from its
  * source, which may have renewed a TTL that has passed here.
  */
@@ -47,6 +49,8 @@ export interface TransferState {
   readonly cutover: string;
   readonly cutoverAt: number;
   readonly isFinished: boolean;
+  /** After a cutover, how many of the changes were expiries. Absent if the cutover can't be undone. */
+  readonly expiries?: number;
 }
 
 export class Transfer implements StateKind {
@@ -75,6 +79,17 @@ export class Transfer implements StateKind {
     return this.#state?.isFinished === false;
   }
 
+  /** The number of the latest change. */
+  get lastChange(): number {
+    return this.changes?.last ?? 0;
+  }
+
+  /** Records that the changes after this number were expiries, which do not prevent an undo. */
+  expiredAfter(change: number): void {
+    const state = this.#state;
+    if (state?.expiries === change) this.#state = { ...state, expiries: this.lastChange };
+  }
+
   update(state: TransferState | null, changes: Changes | null = this.changes): void {
     this.#state = state;
     this.changes = changes;
@@ -87,7 +102,7 @@ export class Transfer implements StateKind {
   /** Replaces the tracked changes by a copy of everything. */
   requireFullCopy(): void {
     const changes = new Changes();
-    changes.last = this.changes?.last ?? 0;
+    changes.last = this.lastChange;
     changes.record('script', '');
     changes.record('database', ALL_DATABASES);
     this.update(this.#state, changes);

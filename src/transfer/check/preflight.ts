@@ -1,18 +1,34 @@
-/** Checks before an import what will not fit or carry over. Changes nothing on either side. */
+/** Checks before an import what will not work, fit or carry over. Changes nothing on either side. */
+import { CommandError } from '../../common/command-error.ts';
 import type { TargetCapabilities } from '../../files/load.ts';
+import { quoted } from '../../formats/format.ts';
 import { UNKNOWN_COMMAND } from '../../formats/replay/checks.ts';
+import { accepted, fieldsOf, infoOf, itemsOf, ReplyError } from '../../resp-client/replies.ts';
 import { sizeOf } from '../../server/health/alarms.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
-import { fieldsOf, infoOf, itemsOf } from '../../resp-client/replies.ts';
-import type { Read } from '../data/scan.ts';
-import { DataSet } from '../data/data-set.ts';
+import { statusOf } from '../cluster/copier.ts';
+import { contentsAtRisk } from '../data/contents-at-risk.ts';
+import { DataSet, inDatabase } from '../data/data-set.ts';
+import { RESHARDED } from '../import/replication.ts';
+import { callsIn, sumOf } from '../redis/counters.ts';
+import { Fence } from '../redis/fence.ts';
+import { failureOf } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
+import { Service } from '../redis/service.ts';
 import { formatCount } from '../reporter.ts';
+import { actionFor } from '../state-machine.ts';
+import { checkClients } from './clients.ts';
+import { Findings } from './findings.ts';
+import { checkWayIn, whyNoExport, whyNoReads } from './permissions.ts';
 
 /** Settings that change what applications see. */
 const SETTINGS: readonly string[] = ['maxmemory-policy', 'notify-keyspace-events'];
 /** Modules that the cluster has built in, and Valkey's script engine. */
-const BUILT_IN_MODULES: readonly string[] = ['rejson', 'json', 'bf', 'lua'];
+const BUILT_IN_MODULES: readonly string[] = ['rejson', 'json', 'lua'];
+const SUPPORTED_TYPES: ReadonlySet<string> = new Set(
+  'none string list set zset hash stream ReJSON-RL MBbloom--'.split(' '),
+);
+const SAMPLED_KEYS_MAX = 20_000;
 /** Commands that only replicas, Sentinels and operators send. */
 const OPERATOR_COMMAND =
   /^(?:psync|sync|replconf|replicaof|slaveof|failover|debug|module|cluster|config|bg|restore-)/;
@@ -21,106 +37,186 @@ const EXTRA_KEY_BYTES = 64;
 /** The backlog should outlast a restart of this process. */
 const BACKLOG_SECONDS_MIN = 60;
 
-export interface Preflight {
-  readonly source: string;
-  /** What prevents the import, and what the operator has to handle, each with its remedy. */
-  readonly errors: readonly string[];
-  readonly warnings: readonly string[];
+export interface CheckedImport {
+  readonly redis: Redis;
+  readonly link: ClusterLink;
+  readonly abilities: TargetCapabilities;
+  readonly flags: { readonly scan?: true; readonly lossy?: true; readonly replace?: true };
 }
 
-export async function preflight(
-  redis: Redis,
-  link: ClusterLink,
-  abilities: TargetCapabilities,
-  { scan = false }: { readonly scan?: boolean },
-): Promise<Preflight> {
-  const infos = await redis.each((node) => node.info('everything'));
-  const [info = new Map<string, string>()] = infos;
-  const { ask } = redis.primaries[0].node;
-  const askCluster: Read = (requests) => link.ask(requests);
-  const sum = (field: string): number =>
-    infos.reduce((total, each) => total + Number(each.get(field) ?? 0), 0);
-  const sizes = await DataSet.ofRedis(redis).sizes();
-  const keys = [...sizes.values()].reduce((total, size) => total + size, 0);
-  const version = info.get('redis_version') ?? '';
-  const errors: string[] = [];
-  const warnings: string[] = [];
+interface Check extends CheckedImport {
+  /** INFO of each primary. */
+  readonly infos: readonly ReadonlyMap<string, string>[];
+  readonly found: Findings;
+}
 
-  if (Number.parseInt(version, 10) < 7)
-    errors.push(
-      `Redis ${version} replicates relative TTLs; upgrade it to 7.0 or later, or import its snapshot file`,
-    );
-  for (const database of sizes.keys()) {
-    const problem = await abilities.missingCapacity(database);
-    if (problem !== null) errors.push(`Redis has keys in database ${database}, and ${problem}`);
+/** Checks only the way in, for an import that has passed the other checks at its start. */
+export async function checkResumption(subject: CheckedImport): Promise<Findings> {
+  return (await begin(subject)).found;
+}
+
+export async function preflight(subject: CheckedImport): Promise<Findings> {
+  const check = await begin(subject);
+  const { redis, link, found } = check;
+  await checkCluster(check);
+  await checkCapacity(check);
+  await found.examine('the types of the keys', () => checkTypes(check));
+  await found.examine('function libraries', () => checkLibraries(check));
+  checkUsage(check);
+  for (const name of SETTINGS) await found.examine(`the settings: ${name}`, () => checkSetting(check, name));
+  if (subject.flags.scan !== true) checkReplication(check);
+  await found.examine('the cutover', () =>
+    Service.with(redis, async (service) => {
+      await checkClients(service, link, found);
+      await checkCutover(service, found);
+    }),
+  );
+  await found.examine('the way back', async () => {
+    const reason = await whyNoExport(redis, []);
+    if (reason !== null) found.warnings.push(`there is no way back with kvorum export: ${reason}`);
+  });
+  return found;
+}
+
+async function begin(subject: CheckedImport): Promise<Check> {
+  const { redis, flags } = subject;
+  const [infos, found] = [await redis.each((node) => node.info('everything')), new Findings()];
+  const [version = '', valkey] = ['redis_version', 'valkey_version'].map((field) => infos[0]?.get(field));
+  const product = valkey === undefined ? `Redis ${version}` : `Valkey ${valkey}`;
+  const primary = redis.entry.role === 'replica' ? ` at ${redis.name}, the primary of that replica` : '';
+  const servers = redis.isCluster ? `, ${redis.primaries.length} primaries` : primary;
+  found.source = `${product}${servers}, ${formatCount(await DataSet.ofRedis(redis).size())} keys`;
+  await checkWayIn(redis, version, flags.scan === true, found);
+  if (await redis.isResharding()) found.errors.push(RESHARDED);
+  return { ...subject, infos, found };
+}
+
+async function checkCluster({ redis, link, flags, found }: Check): Promise<void> {
+  try {
+    if (actionFor('follow', 'import', await statusOf(link)) === 'resume' || flags.replace === true) return;
+    const contents = await contentsAtRisk(DataSet.ofCluster(link), DataSet.ofRedis(redis));
+    if (contents !== null)
+      found.warnings.push(`the import needs --replace, which deletes the cluster's ${contents}`);
+  } catch (error) {
+    found.errors.push(failureOf(error));
   }
-  const [bytes, limit] = [
-    sum('used_memory_dataset'),
-    Number(infoOf((await askCluster([['INFO', 'memory']]))[0]).get('maxmemory')),
-  ];
+}
+
+async function checkCapacity({ redis, link, abilities, infos, found }: Check): Promise<void> {
+  const source = DataSet.ofRedis(redis);
+  for (const database of (await source.sizes()).keys()) {
+    const problem = await abilities.missingCapacity(database);
+    if (problem !== null) found.errors.push(`Redis has keys in database ${database}, and ${problem}`);
+  }
+  const [keys, bytes] = [await source.size(), sumOf(infos, 'used_memory_dataset')];
+  const limit = Number(infoOf((await link.ask([['INFO', 'memory']]))[0]).get('maxmemory'));
   const memory = `Redis holds ${sizeOf(bytes)} of data, and the cluster has room for ${sizeOf(limit)}`;
   const remedy = 'give its nodes more --memory, or raise maxmemory';
-  if (limit > 0 && keys > 0 && bytes > limit) errors.push(`${memory}; ${remedy}`);
+  if (!infos[0]?.has('used_memory_dataset')) found.unexamined.push('the size of the data (INFO omits it)');
+  else if (limit > 0 && keys > 0 && bytes > limit) found.errors.push(`${memory}; ${remedy}`);
   else if (limit > 0 && 2 * bytes + keys * EXTRA_KEY_BYTES > limit)
-    warnings.push(`${memory}, where it may take twice as much; ${remedy}`);
+    found.warnings.push(`${memory}, where it may take twice as much; ${remedy}`);
+}
 
-  const modules = itemsOf((await ask([['MODULE', 'LIST']]))[0]).map(
-    (module) => fieldsOf(module).get('name') as string,
+/** Looks at the keys, because Redis 8 loads modules whether or not they are used. */
+async function checkTypes({ redis, infos, flags, found }: Check): Promise<void> {
+  const modules = await redis.primaries[0].node.tryCall('MODULE', 'LIST');
+  const hasOthers = itemsOf(modules).some(
+    (each) => !BUILT_IN_MODULES.includes((fieldsOf(each).get('name') as string).toLowerCase()),
   );
-  const foreign = modules.filter((name) => !BUILT_IN_MODULES.includes(name.toLowerCase()));
-  if (foreign.length > 0)
-    warnings.push(
-      `kvorum does not have the modules ${foreign.join(', ')}; if they hold data, delete it or pass --lossy`,
+  if (modules !== undefined && !hasOthers && Number.parseInt(infos[0]?.get('redis_version') ?? '', 10) < 8)
+    return;
+  const [source, seen] = [DataSet.ofRedis(redis), new Set(SUPPORTED_TYPES)];
+  let count = 0;
+  for (const database of (await source.sizes()).keys())
+    for await (const page of source.keys(database))
+      for (const [{ ask }, keys] of source.byPart(page)) {
+        if (count >= SAMPLED_KEYS_MAX)
+          throw new CommandError(`only the first ${formatCount(count)} were read`);
+        count += keys.length;
+        for (const [at, reply] of (
+          await inDatabase(ask, database)(keys.map((key) => ['TYPE', key]))
+        ).entries()) {
+          const type = accepted('TYPE', reply) as string;
+          if (seen.size < seen.add(type).size)
+            found[flags.lossy === true ? 'warnings' : 'errors'].push(
+              `kvorum does not have the type ${type}, of keys such as ${quoted(keys[at] ?? '')}; delete them, or pass --lossy to leave them out`,
+            );
+        }
+      }
+}
+
+async function checkLibraries({ redis, found }: Check): Promise<void> {
+  const names = (await DataSet.ofRedis(redis).libraries()).map((code) => /\bname=(\S+)/i.exec(code)?.[1]);
+  const conflict = names.find((name, at) => names.indexOf(name) < at);
+  if (conflict !== undefined)
+    found.warnings.push(
+      `the primaries have different versions of the library ${conflict}; load the same one on all before the cutover`,
     );
+}
 
-  const used = new Set(
-    infos.flatMap((each) =>
-      [...each].flatMap(([name, value]) =>
-        name.startsWith('cmdstat_') && !value.startsWith('calls=0,') ? name.slice('cmdstat_'.length) : [],
-      ),
-    ),
-  );
-  const missing = [...used].filter(
-    (name) => !OPERATOR_COMMAND.test(name) && abilities.objection(name.split('|')) === UNKNOWN_COMMAND,
+function checkUsage({ redis, abilities, infos, flags, found }: Check): void {
+  const used = Object.keys(callsIn(infos));
+  if (used.length === 0)
+    found.unexamined.push(
+      "the commands that clients use (INFO omits them), so an export also can't notice other writers",
+    );
+  const missing = used.filter(
+    // Redis 6 does not name subcommands.
+    (name) =>
+      !OPERATOR_COMMAND.test(name) &&
+      [name.split('|'), [name, 'help']].every((args) => abilities.objection(args) === UNKNOWN_COMMAND),
   );
   if (missing.length > 0)
-    warnings.push(
+    found.warnings.push(
       `clients have used commands that kvorum does not have: ${missing.sort().join(', ').replaceAll('|', ' ')}; change them before the cutover`,
     );
-
-  const [users, ownUsers] = await Promise.all(
-    [ask, askCluster].map(async (each) => (await each([['ACL', 'USERS']]))[0]),
-  );
-  const newUsers = itemsOf(users).filter((name) => !itemsOf(ownUsers).includes(name)) as string[];
-  if (newUsers.length > 0)
-    warnings.push(
-      `users are not copied: ${newUsers.join(', ')}; send the cluster an ACL SETUSER for each line of ACL LIST`,
-    );
-  const scripts = sum('number_of_cached_scripts');
+  const scripts = sumOf(infos, 'number_of_cached_scripts');
   if (scripts > 0)
-    warnings.push(
+    found.warnings.push(
       `${scripts} cached scripts are not copied; clients that do not handle NOSCRIPT need SCRIPT LOAD`,
     );
-  for (const name of SETTINGS) {
-    const [theirs, ours] = await Promise.all(
-      [ask, askCluster].map(async (each) => itemsOf((await each([['CONFIG', 'GET', name]]))[0])[1]),
+  if ((redis.isCluster || flags.scan === true) && used.some((name) => name.endsWith('publish')))
+    found.warnings.push(
+      'published messages are not forwarded from this Redis; move subscribers only after the cutover',
     );
-    if (typeof theirs === 'string' && theirs !== ours)
-      warnings.push(
-        `${name} is not copied; if applications rely on it, send the cluster CONFIG SET ${name} "${theirs}"`,
-      );
-  }
+}
 
+async function checkSetting({ redis, link, infos, found }: Check, name: string): Promise<void> {
+  const theirs =
+    infos[0]?.get(name.replaceAll('-', '_')) ??
+    itemsOf(await redis.primaries[0].node.call('CONFIG', 'GET', name))[1];
+  const [ours] = await link.ask([['CONFIG', 'GET', name]]);
+  if (typeof theirs !== 'string') throw new CommandError('CONFIG GET omits it');
+  if (ours instanceof ReplyError || theirs !== itemsOf(ours)[1])
+    found.warnings.push(
+      `${name} is not copied; if applications rely on it, send the cluster CONFIG SET ${name} "${theirs}"`,
+    );
+}
+
+function checkReplication({ infos, found }: Check): void {
   const backlogSeconds = Math.min(
     ...infos.map(
       (each) => Number(each.get('repl_backlog_size')) / (1024 * Number(each.get('instantaneous_input_kbps'))),
     ),
   );
-  if (!scan && backlogSeconds < BACKLOG_SECONDS_MIN)
-    warnings.push(
+  if (backlogSeconds < BACKLOG_SECONDS_MIN)
+    found.warnings.push(
       `repl-backlog-size holds about ${backlogSeconds.toFixed(1)} s of writes, and a longer interruption restarts the copy; raise it at Redis`,
     );
-  const product = info.has('valkey_version') ? `Valkey ${info.get('valkey_version')}` : `Redis ${version}`;
-  const shards = redis.isCluster ? `, ${redis.primaries.length} primaries` : '';
-  return { source: `${product}${shards}, ${formatCount(keys)} keys`, errors, warnings };
+  if (infos.some((each) => each.has('min_slaves_good_slaves')))
+    found.warnings.push(
+      'the import counts towards min-replicas-to-write, although no failover can promote it; raise that setting by one while the import runs, or use --scan',
+    );
+}
+
+async function checkCutover(service: Service, found: Findings): Promise<void> {
+  const gaps = await Fence.plan(service).then(
+    (fence) => fence.gaps,
+    (error: unknown) => [failureOf(error)],
+  );
+  found.warnings.push(...gaps.map((gap) => `at the cutover, ${gap}`));
+  const reason = await whyNoReads(service.redis);
+  if (reason !== null)
+    found.warnings.push(`the data can't be compared, so the cutover needs --no-compare: ${reason}`);
 }

@@ -15,11 +15,13 @@ const REPORT_MS = 250;
 /** How long a new copier waits for the previous one to count as dead. */
 const TAKEOVER_MS = 3000;
 
-/**
- * Names of positions that are no sources: the last cutover that may finish, and whether --lossy was needed.
- */
+// Besides its sources, a copier stores these facts as positions. Their texts must not be numbers.
+/** The name of the last cutover that may finish. */
 export const CONFIRMED_CUTOVER = 'cutover';
+/** Present if --lossy was needed. */
 export const LEFT_OUT = 'left out';
+/** Why Redis no longer holds the data set of the transfer; empty if it does again. */
+export const DIVERGED = 'diverged';
 
 export function positionOf({ positions }: TransferState, source: string): string | undefined {
   return positions.find(([name]) => name === source)?.[1];
@@ -48,8 +50,11 @@ export async function statusOf(link: ClusterLink): Promise<TransferStatus | null
   return typeof text === 'string' ? (JSON.parse(text) as TransferStatus) : null;
 }
 
-/** Returns the id of the cluster. Throws unless it supports live transfers. */
-export async function requireTransfers(link: ClusterLink): Promise<string> {
+/** Returns the id of the cluster. Throws unless it supports live transfers, and has this version. */
+export async function requireTransfers(
+  link: ClusterLink,
+  version: number = FORMAT_OF.transfers,
+): Promise<string> {
   const info = infoOf((await link.ask([['INFO', 'raft']]))[0]);
   const id = info.get('raft_cluster_id');
   if (id === undefined)
@@ -60,9 +65,9 @@ export async function requireTransfers(link: ClusterLink): Promise<string> {
     throw new CommandError(
       'this command needs a cluster of one shard: import into one shard, and add the others after the cutover',
     );
-  if (Number(info.get('raft_cluster_version') ?? 0) < FORMAT_OF.transfers)
+  if (Number(info.get('raft_cluster_version') ?? 0) < version)
     throw new CommandError(
-      `this command needs version ${FORMAT_OF.transfers} of the cluster: upgrade all nodes, then run kvorum cluster finalize`,
+      `this command needs version ${version} of the cluster: upgrade all nodes, then run kvorum cluster finalize`,
     );
   return id;
 }
@@ -74,6 +79,7 @@ export interface Rejection {
 }
 
 export class Copier {
+  readonly name: string = randomUUID();
   /** The name of the cutover in progress, as of the last batch; empty if there is none. */
   cutover = '';
   /** Returns the current lag in ms, or null during a full copy. Unset until the lag is known. */
@@ -82,26 +88,24 @@ export class Copier {
   readonly failure: Promise<never>;
   readonly fail: (error: unknown) => void;
   readonly #link: ClusterLink;
-  readonly #name: string;
   /** The lag that the previous copier has left. */
-  readonly #inheritedMs: () => number | null;
-  readonly #timer: NodeJS.Timeout;
+  #inheritedMs = (): number | null => null;
+  #timer: NodeJS.Timeout | undefined;
+  #isStopped = false;
   #batch = 1;
   #waiting = 0;
   #last: Promise<unknown> = Promise.resolve();
 
-  private constructor(link: ClusterLink, name: string, { behindMs }: TransferStatus) {
+  constructor(link: ClusterLink) {
     this.#link = link;
-    this.#name = name;
-    const startedAt = performance.now();
-    this.#inheritedMs = () => (behindMs === null ? null : behindMs + performance.now() - startedAt);
     const { promise, reject } = Promise.withResolvers<never>();
     this.failure = promise;
     this.fail = reject;
     promise.catch(() => {});
-    this.#timer = setInterval(() => {
-      if (this.isIdle) void this.commit([]).catch(() => {});
-    }, REPORT_MS);
+  }
+
+  get isStarted(): boolean {
+    return this.#timer !== undefined;
   }
 
   get isIdle(): boolean {
@@ -109,12 +113,13 @@ export class Copier {
   }
 
   /** Takes over the transfer, or starts it. */
-  static async start(
-    link: ClusterLink,
+  async start(
     { direction, peer, identity }: Pick<TransferState, 'direction' | 'peer' | 'identity'>,
     replaces: boolean,
-  ): Promise<[Copier, TransferStatus]> {
-    const name = randomUUID();
+  ): Promise<TransferStatus> {
+    const [link, { name }] = [this.#link, this];
+    const before = await statusOf(link);
+    const reportedAt = performance.now() - (before === null ? 0 : before.now - before.reportedAt);
     const start = [TRANSFER, 'START', direction, peer, identity, name, ...(replaces ? ['REPLACE'] : [])];
     for (const deadline = performance.now() + TAKEOVER_MS; ; await sleep(REPORT_MS / 2)) {
       const [reply] = await link.ask([start]);
@@ -124,7 +129,13 @@ export class Copier {
     }
     const status = await statusOf(link);
     if (status?.copier !== name) throw new TransferEnded(`another process has taken over the ${direction}`);
-    return [new Copier(link, name, status), status];
+    const { behindMs } = status;
+    this.#inheritedMs = () => (behindMs === null ? null : behindMs + performance.now() - reportedAt);
+    this.#timer = setInterval(() => {
+      if (this.isIdle) void this.commit([]).catch(() => {});
+    }, REPORT_MS);
+    if (this.#isStopped) clearInterval(this.#timer);
+    return status;
   }
 
   /**
@@ -144,6 +155,7 @@ export class Copier {
 
   /** Resolves when the last batch has ended. */
   async stop(): Promise<void> {
+    this.#isStopped = true;
     clearInterval(this.#timer);
     const last = this.#last;
     this.#last = this.failure;
@@ -153,7 +165,7 @@ export class Copier {
 
   async #send(commands: readonly Command[], at: readonly string[]): Promise<Rejection | null> {
     const lag = String(Math.round((this.behindMs ?? this.#inheritedMs)() ?? -1));
-    const batch = [TRANSFER, 'BATCH', this.#name, String(this.#batch), lag, ...at];
+    const batch = [TRANSFER, 'BATCH', this.name, String(this.#batch), lag, ...at];
     const replies = await this.#link.ask(inTransaction([batch, ...commands]));
     const results = itemsOf(replies.at(-1));
     const error = (results.length > 0 ? results : replies).find((reply) => reply instanceof ReplyError);

@@ -3,29 +3,20 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { statusOf, type TransferStatus } from '../cluster/copier.ts';
-import { parsePosition } from '../import/replication.ts';
+import { parsePosition } from '../import/position.ts';
 import type { Redis } from '../redis/redis.ts';
+import { isByScan } from '../import/lineage.ts';
+import { actionFor } from '../state-machine.ts';
 
 const POLL_MS = 5;
 /** A copier that has not reported for this long has stopped. An election takes less. */
 const SILENCE_MS_MAX = 10_000;
-
-const BY_SCAN = 'scan';
-
-/** An import needs a new copy if this changes. With replication, the positions identify the servers. */
-export async function identityOfImport(redis: Redis, byScan: boolean): Promise<string> {
-  return byScan ? `${BY_SCAN} ${await redis.incarnation()}` : `replication ${redis.layout}`;
-}
 
 export interface Wait {
   readonly link: ClusterLink;
   readonly redis: Redis;
   /** Called before each poll. Throws to end the wait. */
   readonly check: (status: TransferStatus) => Promise<void> | void;
-}
-
-export function isByScan({ direction, identity }: TransferStatus): boolean {
-  return direction === 'import' && identity.startsWith(BY_SCAN);
 }
 
 export function isCopierSilent({ now, reportedAt }: TransferStatus): boolean {
@@ -40,6 +31,8 @@ export async function awaitStatus(
     const status = await statusOf(link);
     if (status === null || status.isFinished) throw new CommandError('the transfer has ended meanwhile');
     if (status.behindMs !== null && isReached(status)) return;
+    // Throws if the transfer has diverged meanwhile.
+    actionFor('cutover', status.direction, status);
     if (isCopierSilent(status))
       throw new CommandError(`kvorum ${status.direction} --follow is not running; start it again`);
     await check(status);
@@ -54,6 +47,7 @@ export async function catchUp(wait: Wait): Promise<void> {
     return awaitStatus(wait, ({ firstChange }) => (firstChange ?? Infinity) > (start.lastChange ?? 0));
   if (isByScan(start))
     return awaitStatus(wait, ({ reportedAt, behindMs }) => reportedAt - (behindMs ?? 0) > start.now);
+  if (start.behindMs === null) await awaitStatus(wait, () => true);
   const marks = await redis.each((node) => node.info('replication'));
   const positionsIn = ({ positions }: TransferStatus): ReturnType<typeof parsePosition>[] =>
     redis.primaries.map(({ name }) => parsePosition(new Map(positions).get(name)));

@@ -1,23 +1,27 @@
 /**
- * `--cutover`: stops the writes at the source, waits until the target has them all, and ends the transfer.
- * At no time do both sides accept the writes of applications.
+ * `--cutover`: compares both sides, stops the writes at the source, waits until the target has them all, and
+ * ends the transfer. If any step fails, the source accepts writes again.
  */
 import { randomUUID } from 'node:crypto';
 import { CommandError } from '../../common/command-error.ts';
-import type { Note } from '../reporter.ts';
+import { quoted } from '../../formats/format.ts';
+import { checkClients } from '../check/clients.ts';
+import { Findings } from '../check/findings.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
-import { awaitStatus, catchUp, identityOfImport, isByScan, type Wait } from './catch-up.ts';
-import {
-  CONFIRMED_CUTOVER,
-  LEFT_OUT,
-  positionOf,
-  statusOf,
-  transferCall,
-  type TransferStatus,
-} from '../cluster/copier.ts';
-import { identityOfExport } from '../export/export.ts';
-import { RESHARDED } from '../import/replication.ts';
+import { LEFT_OUT, positionOf, statusOf, transferCall, type TransferStatus } from '../cluster/copier.ts';
+import { compare, readAgain, type Sides, type Suspect } from '../data/compare.ts';
+import { DataSet } from '../data/data-set.ts';
+import { isByScan } from '../import/lineage.ts';
+import { Identity } from '../redis/counters.ts';
+import { isPaused } from '../redis/fence.ts';
+import { failureOf } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
+import { Service } from '../redis/service.ts';
+import { formatCount } from '../reporter.ts';
+import { actionFor, type Direction } from '../state-machine.ts';
+import { catchUp } from './catch-up.ts';
+import { exportHandover, type Handover, importHandover, requireSameRedis } from './handover.ts';
+import { cancelCutover, type CutoverContext, revertCutover } from './steps.ts';
 
 /** Writes are stopped only once the target is at most this far behind. */
 const LAG_MS_MAX = 500;
@@ -27,149 +31,170 @@ const CATCH_UP_MS_MAX = 120_000;
  * The cutover is cancelled if writes have been stopped for this long, except for the comparison of --scan.
  */
 const STOP_MS_MAX = 10_000;
-/** Redis resumes this long after this process has died. */
-const SHORT_PAUSE_MS = 15_000;
-/** Writes that a pause holds back run when it ends, so the final one must outlast every client. */
-const FINAL_PAUSE_MS: number = 365 * 24 * 3600 * 1000;
 
-export interface CutoverOptions {
-  readonly link: ClusterLink;
-  readonly clusterId: string;
-  readonly note: Note;
-  readonly print: (result: object, lines: readonly string[]) => void;
+export interface CutoverOptions extends CutoverContext {
+  readonly direction: Direction;
+  /** `lossy`: whether differences are accepted. `compare`: false to rely on the positions alone. */
+  readonly flags: { readonly lossy?: true; readonly compare?: boolean };
 }
 
-/** Returns null if the transfer has already finished. */
-async function statusFor(direction: string, { link, print }: CutoverOptions): Promise<TransferStatus | null> {
-  const status = await statusOf(link);
-  if (status?.direction !== direction)
-    throw new CommandError(
-      `no ${direction} is in progress; start it with kvorum ${direction} redis://… --follow`,
-    );
-  if (!status.isFinished) return status;
-  print({ finished: true }, [`the cutover of the ${direction} has already finished`]);
+export interface CutoverResult {
+  /** How long neither side accepted writes. */
+  readonly seconds: number;
+  /** False if items were left out, or differences accepted. */
+  readonly complete: boolean;
+}
+
+/** Returns null if the transfer had already finished. */
+export async function cutOver(redis: Redis, options: CutoverOptions): Promise<CutoverResult | null> {
+  const status = await statusOf(options.link);
+  if (actionFor('cutover', options.direction, status) === 'cutOver')
+    return new Cutover(redis, options, await requireSameRedis(redis, options)).run();
+  await verifyFinished(redis, options, status as TransferStatus);
   return null;
 }
 
-/** Ends an import without its source, whose last writes may be lost. */
-export async function forceCutover(options: CutoverOptions): Promise<void> {
-  const { link, note, print } = options;
-  const status = await statusFor('import', options);
-  if (status === null) return;
-  const name = randomUUID();
-  if (status.behindMs === null)
-    throw new CommandError(
-      'the import has not copied all keys; run it again, or delete the copy with --abandon',
-    );
-  await transferCall(link, 'CUTOVER', 'BEGIN', name);
-  await awaitConfirmation({ link, check() {} }, name).catch((error: unknown) => {
-    if (!(error instanceof CommandError)) throw error;
-    note(`warning: finishing without the writes that only the import process had: ${error.message}`);
-  });
-  const { reportedAt, behindMs } = (await statusOf(link)) ?? status;
-  await transferCall(link, 'CUTOVER', 'FINISH', name);
-  const upTo = new Date(reportedAt - (behindMs ?? 0)).toISOString();
-  warnOfLeftOut(status, note);
-  print({ finished: true, upTo }, [
-    `the cluster accepts writes. It has those of Redis up to about ${upTo}; Redis was not paused, and later writes there are lost`,
-  ]);
-}
-
-function warnOfLeftOut(status: TransferStatus, note: Note): void {
-  if (positionOf(status, LEFT_OUT) !== undefined)
-    note(
-      'warning: --lossy has left out some items, so the target does not have everything; see kvorum compare',
-    );
-}
-
-function awaitConfirmation(wait: Omit<Wait, 'redis'>, name: string): Promise<void> {
-  return awaitStatus(wait, (status) => positionOf(status, CONFIRMED_CUTOVER) === name);
-}
-
-export async function cutOver(
-  direction: 'import' | 'export',
+/** The process of the cutover may have died before its last check. */
+async function verifyFinished(
   redis: Redis,
-  options: CutoverOptions,
+  { direction, clusterId, note }: CutoverOptions,
+  status: TransferStatus,
 ): Promise<void> {
-  const { link, note, print, clusterId } = options;
-  const status = await statusFor(direction, options);
-  if (status === null) return;
-  const isImport = direction === 'import';
-  const requireSameRedis = async (): Promise<void> => {
-    if (isImport && (await redis.isResharding())) throw new CommandError(RESHARDED);
-    const current = await (isImport
-      ? identityOfImport(redis, isByScan(status))
-      : identityOfExport(redis, clusterId));
-    if ((await statusOf(link))?.identity !== current)
-      throw new CommandError(
-        `this Redis is not the one of the ${direction} (${status.peer}), or it has restarted, moved slots or evicted keys; see the output of --follow`,
-      );
-  };
-  await requireSameRedis();
-  await approach(link, redis);
-
-  const name = randomUUID();
-  const startedAt = performance.now();
-  const interruption = new AbortController();
-  const interrupt = (): void => interruption.abort(new CommandError('interrupted'));
-  for (const signal of SIGNALS) process.once(signal, interrupt);
-  const pause = new Pause(redis);
-  const check = async (): Promise<void> => {
-    interruption.signal.throwIfAborted();
-    if (!isByScan(status) && performance.now() - startedAt > STOP_MS_MAX)
-      throw new CommandError(`the last writes were not copied within ${STOP_MS_MAX / 1000} s`);
-    if (isImport) await pause.renew();
-  };
-  let identity: string;
-  try {
-    await check();
-    await transferCall(link, 'CUTOVER', 'BEGIN', name);
-    if (isByScan(status)) await awaitConfirmation({ link, check }, name);
-    else if (isImport) await catchUp({ link, redis, check });
-    else await awaitStatus({ link, check }, ({ firstChange }) => firstChange === null);
-    await requireSameRedis();
-    identity = await identityOfExport(redis, clusterId);
-    await check();
-    if (isImport) await pause.makeFinal();
-    // Someone may have unpaused Redis in between.
-    if (isImport && !isByScan(status)) await catchUp({ link, redis, check });
-  } catch (error) {
-    const isResumed = await cancel(link, name, pause).catch(() => false);
-    const state = isResumed ? 'the source accepts writes again' : 'the source may still reject writes';
-    throw new CommandError(`${(error as Error).message}; the cutover was cancelled, and ${state}`, {
-      cause: error,
-    });
-  } finally {
-    for (const signal of SIGNALS) process.off(signal, interrupt);
-  }
-  // Its outcome may be unknown, so nothing is undone from here on.
-  await transferCall(link, 'CUTOVER', 'FINISH', name, identity).catch((error: unknown) => {
-    throw new CommandError(`${(error as Error).message}; writes are still stopped: run the cutover again`);
-  });
-  const seconds = (performance.now() - startedAt) / 1000;
-  const errors = isImport ? await redis.tellReplicas('CLIENT', 'PAUSE', String(FINAL_PAUSE_MS), 'WRITE') : [];
-  warnOfLeftOut(status, note);
-  for (const error of errors)
-    note(
-      `warning: a replica of Redis was not paused, and would accept writes after a failover; stop it (${error})`,
+  const [sealed, current] = [new Identity(status.identity), await Identity.of(redis, clusterId)];
+  const finished = `the cutover of the ${direction} has already finished`;
+  if (!sealed.hasCounters) return;
+  if (!current.hasServersOf(sealed))
+    throw new CommandError(
+      `${finished}, but this Redis is another one, or has since restarted, failed over or evicted keys; kvorum compare shows what differs`,
     );
-  print({ finished: true, seconds }, [
-    isImport
-      ? `writes at the source are paused; the cluster has all of them and accepts writes (${seconds.toFixed(1)} s). Move your clients now`
-      : `the cluster is read-only; Redis has all its writes (${seconds.toFixed(1)} s). Move your clients now`,
-  ]);
+  if (direction === 'export') return;
+  if (!current.hasDataOf(sealed))
+    throw new CommandError(
+      `${finished}, but Redis has since accepted writes that the cluster does not have; see kvorum compare, or go back with --undo`,
+    );
+  if ((await isPaused(redis)) === false)
+    note('warning: Redis is no longer paused, and writes there are lost');
 }
 
-/** Returns false, and leaves Redis paused, if another cutover is in progress or has finished. */
-async function cancel(link: ClusterLink, name: string, pause: Pause): Promise<boolean> {
-  await link.ask([['KVORUM.TRANSFER', 'CUTOVER', 'CANCEL', name]]);
-  if (((await statusOf(link))?.cutover ?? '') !== '') return false;
-  await pause.end();
-  return true;
+class Cutover {
+  readonly #redis: Redis;
+  readonly #options: CutoverOptions;
+  readonly #sides: Sides;
+  readonly #name = randomUUID();
+  /** The copier of such an import compares all keys itself, while writes are stopped. */
+  readonly #isByScan: boolean;
+  #isComplete: boolean;
+
+  constructor(redis: Redis, options: CutoverOptions, status: TransferStatus) {
+    const { link, direction } = options;
+    this.#redis = redis;
+    this.#options = options;
+    const [outside, cluster] = [DataSet.ofRedis(redis), DataSet.ofCluster(link)];
+    const [source, target] = direction === 'import' ? [outside, cluster] : [cluster, outside];
+    this.#sides = { source, target, catchUp: () => approach(link, redis, Infinity) };
+    this.#isByScan = isByScan(status);
+    this.#isComplete = positionOf(status, LEFT_OUT) === undefined;
+  }
+
+  async run(): Promise<CutoverResult> {
+    const [redis, options] = [this.#redis, this.#options];
+    const { link, direction, flags, note } = options;
+    await approach(link, redis, LAG_MS_MAX);
+    const suspects = this.#isByScan || flags.compare === false ? [] : await this.#compare();
+    return Service.with(redis, async (service) => {
+      const found = new Findings();
+      await service.requireNoFailover();
+      if (direction === 'import') await checkClients(service, link, found);
+      const handover =
+        direction === 'import'
+          ? await importHandover(service, options, this.#isByScan)
+          : exportHandover(service, options);
+      for (const warning of [...found.warnings, ...handover.warnings]) note(`warning: ${warning}`);
+      await approach(link, redis, LAG_MS_MAX);
+      return { seconds: await this.#handOver(handover, suspects), complete: this.#isComplete };
+    });
+  }
+
+  /** Returns the keys that have to be read again while writes are stopped. */
+  async #compare(): Promise<Suspect[]> {
+    const sides = this.#sides;
+    this.#options.note(`comparing ${formatCount(await sides.source.size())} keys before writes are stopped`);
+    const { isComplete, librariesDiffer, suspects } = await compare(sides, () => {});
+    const stable = suspects.filter(({ isChanging }) => !isChanging);
+    if (librariesDiffer) this.#rejectDifference('the function libraries differ');
+    if (!isComplete) this.#rejectDifferentKeys(stable);
+    return isComplete ? stable : [];
+  }
+
+  #rejectDifferentKeys(keys: readonly Suspect[]): void {
+    const [first] = keys;
+    if (first !== undefined)
+      this.#rejectDifference(
+        `${formatCount(keys.length)} keys differ: ${quoted(first.key)} in database ${first.database} ${first.difference}`,
+      );
+  }
+
+  #rejectDifference(difference: string): void {
+    const { direction, flags, note } = this.#options;
+    const again = direction === 'import' ? '--abandon and --follow' : '--follow --replace';
+    if (this.#isComplete && flags.lossy !== true)
+      throw new CommandError(
+        `${difference}; see kvorum compare. Write them again at the source, copy everything again with ${again}, or accept that with --cutover --lossy`,
+      );
+    this.#isComplete = false;
+    note(`warning: ${difference}`);
+  }
+
+  /** Returns the seconds for which neither side accepted writes. */
+  async #handOver(handover: Handover, suspects: readonly Suspect[]): Promise<number> {
+    const startedAt = performance.now();
+    const interruption = new AbortController();
+    const interrupt = (): void => interruption.abort(new CommandError('interrupted'));
+    const check = (): void => {
+      interruption.signal.throwIfAborted();
+      if (!this.#isByScan && performance.now() - startedAt > STOP_MS_MAX)
+        throw new CommandError(`the last writes were not copied within ${STOP_MS_MAX / 1000} s`);
+    };
+    for (const signal of SIGNALS) process.once(signal, interrupt);
+    try {
+      await handover.drain(this.#name, check);
+      const status = await requireSameRedis(this.#redis, this.#options);
+      this.#isComplete &&= positionOf(status, LEFT_OUT) === undefined;
+      this.#rejectDifferentKeys(await readAgain(this.#sides, suspects, null));
+      check();
+      const sealed = await handover.seal();
+      await transferCall(this.#options.link, 'CUTOVER', 'FINISH', this.#name, sealed.text);
+      const seconds = (performance.now() - startedAt) / 1000;
+      await handover.verify(sealed);
+      return seconds;
+    } catch (error) {
+      const state = await this.#rollBack(handover);
+      throw new CommandError(`${failureOf(error)}; ${state}`, { cause: error });
+    } finally {
+      for (const signal of SIGNALS) process.off(signal, interrupt);
+    }
+  }
+
+  /** Gives the writes back to the source, if that is safe. Returns the resulting state, with advice. */
+  async #rollBack(handover: Handover): Promise<string> {
+    const { link, direction } = this.#options;
+    const outcome = await cancelCutover(link, this.#name).catch(() => 'unknown' as const);
+    if (outcome === 'replaced') return 'another cutover has taken over';
+    if (outcome === 'unknown')
+      return `the outcome is unknown, and the source may still reject writes. When the cluster is back, run the cutover again, or --undo${direction === 'import' ? '; if it is lost, --undo --force' : ''}`;
+    const obstacle =
+      outcome === 'finished' && (await revertCutover(link, this.#name).then(() => false, failureOf));
+    if (obstacle)
+      return `the cutover has finished, and can't be undone (${obstacle}). Move all clients to ${this.#sides.target.name} now; kvorum compare shows the writes that it lacks`;
+    const failures = await handover.release();
+    return failures.length === 0
+      ? 'the cutover was cancelled, and the source accepts writes again'
+      : `the cutover was cancelled, but a part of Redis may still be paused or suspended (${failures.join('; ')}); run --undo when it is reachable`;
+  }
 }
 
-/** Waits until the lag is short, before any write is stopped. */
-async function approach(link: ClusterLink, redis: Redis): Promise<void> {
+/** Waits until catching up takes at most `lagMs`, before any write is stopped. */
+async function approach(link: ClusterLink, redis: Redis, lagMs: number): Promise<void> {
   const deadline = performance.now() + CATCH_UP_MS_MAX;
   const check = ({ behindMs }: TransferStatus): void => {
     if (performance.now() < deadline) return;
@@ -179,48 +204,10 @@ async function approach(link: ClusterLink, redis: Redis): Promise<void> {
       `the transfer ${state}, so nothing was changed; wait, or reduce the writes at the source`,
     );
   };
-  for (let ms = Infinity; ms > LAG_MS_MAX; ) {
+  for (;;) {
     const startedAt = performance.now();
     if (startedAt > deadline) check((await statusOf(link)) as TransferStatus);
     await catchUp({ link, redis, check });
-    ms = performance.now() - startedAt;
-  }
-}
-
-/** CLIENT PAUSE at all primaries. */
-class Pause {
-  readonly #redis: Redis;
-  #renewedAt: number | null = null;
-
-  constructor(redis: Redis) {
-    this.#redis = redis;
-  }
-
-  async renew(): Promise<void> {
-    if (this.#renewedAt === null || performance.now() - this.#renewedAt > SHORT_PAUSE_MS / 10)
-      await this.#extend(SHORT_PAUSE_MS);
-  }
-
-  async makeFinal(): Promise<void> {
-    await this.#extend(FINAL_PAUSE_MS);
-    const roles = await this.#redis.each(async (node) => (await node.info('replication')).get('role'));
-    if (roles.some((role) => role !== 'master')) throw new CommandError('Redis has failed over');
-  }
-
-  async end(): Promise<void> {
-    if (this.#renewedAt !== null) await this.#redis.each((node) => node.call('CLIENT', 'UNPAUSE'));
-  }
-
-  async #extend(ms: number): Promise<void> {
-    const [previous, now] = [this.#renewedAt, performance.now()];
-    this.#renewedAt = now;
-    await this.#redis
-      .each((node) => node.call('CLIENT', 'PAUSE', String(ms), 'WRITE'))
-      .catch((error: unknown) => {
-        if (!(error instanceof CommandError)) throw error;
-        throw new CommandError(`${error.message}; stop all clients of Redis yourself, then pass --force`);
-      });
-    if (previous !== null && performance.now() - previous > SHORT_PAUSE_MS)
-      throw new CommandError('this process was suspended, and the pause of Redis has ended meanwhile');
+    if (performance.now() - startedAt <= lagMs) return;
   }
 }

@@ -7,7 +7,8 @@ import { DATABASES_MAX } from '../../store/entry-format.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { accepted, ReplyError } from '../../resp-client/replies.ts';
 import { entriesFor, inGroups, librariesOf, pagesOf, type Read } from './scan.ts';
-import type { Redis, RedisNode } from '../redis/redis.ts';
+import type { RedisNode } from '../redis/node.ts';
+import type { Redis } from '../redis/redis.ts';
 
 /** Databases that one pipeline counts. */
 const DATABASES_PER_STEP = 32;

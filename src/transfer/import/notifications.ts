@@ -4,34 +4,35 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, commandsOf, LARGE_BYTES, restoreCommand } from '../../formats/commands.ts';
-import { CommandError } from '../../common/command-error.ts';
 import { itemsOf, plainOf } from '../../resp-client/replies.ts';
 import { Batches } from './batches.ts';
 import { CONFIRMED_CUTOVER } from '../cluster/copier.ts';
 import { DataSet } from '../data/data-set.ts';
 import { differences } from '../data/differences.ts';
-import { COPYING, type FollowSession } from './replication.ts';
-import { loginOf, RedisNode } from '../redis/redis.ts';
-import { Interrupted } from '../redis/replica.ts';
+import { COPYING } from './position.ts';
+import { loginOf, RedisNode } from '../redis/node.ts';
+import { Interrupted } from '../state-machine.ts';
+import { BY_VALUE, type Copy, type ImportAttempt } from './copy.ts';
+import { observe, whyUnrelated } from './lineage.ts';
+import { isPreparing } from '../cutover/steps.ts';
 
-/** The name of the only source. */
-export const SCAN_SOURCE = 'scan';
 /** Changed keys that may wait to be copied. */
 const CHANGED_MAX = 1_000_000;
 const ROUND_MS = 20;
 const PING_MS = 5000;
-const NEEDS_EVENTS = 'set notify-keyspace-events to EA at Redis';
+const OBSERVE_MS = 1000;
 
-/** Runs until it fails, or the session ends. */
-export async function followNotifications(session: FollowSession, cluster: DataSet): Promise<void> {
-  const { redis, copier, reporter, signal } = session;
+/** Runs until it fails, or the attempt ends. */
+export async function followNotifications(attempt: ImportAttempt, copy: Copy): Promise<void> {
+  const { redis, link, copier, reporter, signal } = attempt;
   const source = DataSet.ofRedis(redis);
-  const batches = new Batches(session, SCAN_SOURCE, COPYING);
+  const batches = new Batches(attempt, BY_VALUE, COPYING);
   const changed = new ChangedKeys();
-  await subscribe(session, changed);
-  await session.startFullCopy();
+  await subscribe(attempt, changed);
+  let [sources, observedAt] = [await observe(redis), performance.now()];
+  await copy.requireReplaceableBy(sources);
 
-  const copy = async (database: number, keys: readonly string[]): Promise<void> => {
+  const copyKeys = async (database: number, keys: readonly string[]): Promise<void> => {
     for await (const group of source.read(database, keys))
       for (const key of group.keys) {
         const found = group.dumps.get(key);
@@ -47,36 +48,56 @@ export async function followNotifications(session: FollowSession, cluster: DataS
         }
       }
   };
+  /** A server that becomes a replica keeps its connections, and may then load another data set. */
+  const checkSources = async (): Promise<void> => {
+    const current = await observe(redis);
+    if (current.some(({ isPrimary }) => !isPrimary) || whyUnrelated(sources, current) !== null)
+      throw new Interrupted('Redis has failed over');
+    [sources, observedAt] = [current, performance.now()];
+    await copy.follow(sources);
+  };
   const copyChanges = async (): Promise<void> => {
-    for (const [database, keys] of changed.take()) await copy(database, [...keys]);
+    const changes = changed.take();
+    if (changes.size > 0 || performance.now() - observedAt > OBSERVE_MS) await checkSources();
+    for (const [database, keys] of changes) await copyKeys(database, [...keys]);
+    if (changes.size > 0) await batches.finish(COPYING);
   };
-  const copyLibraries = async (): Promise<void> => {
-    for (const args of await source.libraryCommands()) batches.add(args, 0);
-  };
-
-  await copyLibraries();
-  for (const database of (await source.sizes()).keys())
-    for await (const keys of source.keys(database)) {
-      await copy(database, keys);
-      reporter.keys += keys.length;
+  const copyDifferences = async (): Promise<void> => {
+    for await (const { database, keys } of differences(source, DataSet.ofCluster(link), true)) {
+      if (keys.length > 0) await checkSources();
+      await copyKeys(database, keys);
       await copyChanges();
     }
+    await copy.copyLibraries(redis);
+    await batches.finish(COPYING);
+  };
+
+  reporter.startFullCopy();
+  if (copy.isComplete && !attempt.mayReplace) {
+    await copy.forgetStreams();
+    await copy.follow(sources);
+    await copyDifferences();
+    reporter.keys = await source.size();
+  } else {
+    await copy.clear(sources);
+    await copy.copyLibraries(redis);
+    for (const database of (await source.sizes()).keys())
+      for await (const keys of source.keys(database)) {
+        await copyKeys(database, keys);
+        reporter.keys += keys.length;
+        await copyChanges();
+      }
+    await batches.finish(COPYING);
+  }
   let [compared, copiedUpTo] = ['', performance.now()];
-  const position = { textAfter: (done: number) => `following:${done}` };
-  await batches.finish(position);
   copier.behindMs = () => performance.now() - copiedUpTo;
   for (; ; await sleep(ROUND_MS, null, { signal })) {
     const [startedAt, { cutover }] = [performance.now(), copier];
-    if (changed.size > 0) {
-      await copyChanges();
-      await batches.finish(position);
-    }
+    await copyChanges();
     copiedUpTo = startedAt;
-    if (cutover === '' || cutover === compared) continue;
+    if (cutover === '' || cutover === compared || isPreparing(cutover)) continue;
     reporter.note('comparing all keys for the cutover');
-    for await (const { database, keys } of differences(source, cluster, true)) await copy(database, keys);
-    await copyLibraries();
-    await batches.finish(position);
+    await copyDifferences();
     await copier.commit([], CONFIRMED_CUTOVER, (compared = cutover));
   }
 }
@@ -99,15 +120,8 @@ class ChangedKeys {
   }
 }
 
-async function subscribe(
-  { redis, copier, reporter, signal }: FollowSession,
-  changed: ChangedKeys,
-): Promise<void> {
+async function subscribe({ redis, copier, signal }: ImportAttempt, changed: ChangedKeys): Promise<void> {
   for (const { node } of redis.primaries) {
-    const [, classes] = itemsOf((await node.ask([['CONFIG', 'GET', 'notify-keyspace-events']]))[0]);
-    if (typeof classes !== 'string') reporter.warn(`the settings of Redis can't be read; ${NEEDS_EVENTS}`);
-    else if (!classes.includes('E') || !classes.includes('A'))
-      throw new CommandError(`--scan needs keyspace notifications; ${NEEDS_EVENTS}`);
     const subscriber = await RedisNode.open(node.address, loginOf(redis.target));
     const { connection } = subscriber;
     const pings = setInterval(() => {

@@ -8,135 +8,162 @@ import { RequestParser } from '../../server/resp/parser.ts';
 import { requestBytes } from '../../formats/commands.ts';
 import { type Address, ConnectionLost, nameOf } from '../../resp-client/address.ts';
 import { CommandError } from '../../common/command-error.ts';
-import { BATCH_BYTES_MAX, Batches, type ImportSession, type Position } from './batches.ts';
-import { CONFIRMED_CUTOVER } from '../cluster/copier.ts';
-import { loginOf, type Primary, Redis } from '../redis/redis.ts';
-import { Interrupted, Replica } from '../redis/replica.ts';
-import type { Spool } from '../redis/spool.ts';
+import { BATCH_BYTES_MAX, Batches, type Position } from './batches.ts';
+import { CONFIRMED_CUTOVER, TransferEnded } from '../cluster/copier.ts';
+import type { Primary, Redis } from '../redis/redis.ts';
+import { Replica } from '../redis/replica.ts';
+import { failureOf, loginOf } from '../redis/node.ts';
+import { HELLO_CHANNEL } from '../redis/sentinel.ts';
+import { Interrupted } from '../state-machine.ts';
+import type { Copy, ImportAttempt } from './copy.ts';
+import { observe, type ObservedSource } from './lineage.ts';
+import { COPYING, formatPosition, parsePosition, type StreamPosition } from './position.ts';
 
 /** How often the primaries are looked up, because the link to a frozen one stays open after its failover. */
 const LOOKUP_MS = 3000;
 const IDLE_POLL_MS = 50;
-const SENTINEL_CHANNEL = '__sentinel__:hello';
+/** Commands in the stream that a promoted replica may lack without having lost anything. */
+const WITHOUT_DATA: ReadonlySet<string> = new Set([
+  'MULTI',
+  'EXEC',
+  'SELECT',
+  'PING',
+  'REPLCONF',
+  'PUBLISH',
+  'SPUBLISH',
+]);
 export const RESHARDED =
   'slots of the Redis Cluster are moving or have moved, and keys can be lost between two primaries; when the resharding has ended, run the import again, which copies everything';
-
-/** A position in a full copy, from which an import can't resume. */
-export const COPYING: Position = { textAfter: (done) => `copy:${done}` };
-
-export interface StreamPosition {
-  readonly id: string;
-  readonly offset: number;
-  /** The database that the stream has selected at the offset. */
-  readonly database: number;
-  /** The number of commands after the offset that have also been applied. */
-  readonly done: number;
-}
-
-export function parsePosition(text: string | undefined): StreamPosition | null {
-  const [, id, offset, database, done] = /^(\w+):(\d+):(\d+):(\d+)$/.exec(text ?? '') ?? [];
-  return id === undefined
-    ? null
-    : { id, offset: Number(offset), database: Number(database), done: Number(done) };
-}
 
 class Offset implements Position {
   readonly #replica: Replica;
   readonly #offset: number;
   readonly #database: number;
+  readonly #lastWrite: number;
 
-  constructor(replica: Replica, offset: number, database: number) {
+  constructor(replica: Replica, offset: number, database: number, lastWrite: number) {
     this.#replica = replica;
     this.#offset = offset;
     this.#database = database;
+    this.#lastWrite = lastWrite;
   }
 
   /** After a partial resynchronization, the new id also stands for the earlier offsets. */
   textAfter(done: number): string {
-    return `${this.#replica.id}:${this.#offset}:${this.#database}:${done}`;
+    const [offset, database, lastWrite] = [this.#offset, this.#database, this.#lastWrite];
+    return formatPosition({ id: this.#replica.id, offset, database, done, lastWrite });
   }
 
+  /** Acknowledges at once, because a client of Redis may be in WAIT. */
   committed(): void {
     this.#replica.committed = this.#offset;
+    this.#replica.acknowledge();
   }
 }
 
-export interface FollowSession extends ImportSession {
-  readonly redis: Redis;
-  readonly spoolBytesMax: number;
-  /** Deletes the data and positions of the cluster for a full copy, once that has begun to arrive. */
-  startFullCopy(arrival?: Promise<unknown>): Promise<void>;
-  /** Aborted when the session ends. */
-  readonly signal: AbortSignal;
-}
-
-/** Runs until it fails, or the session ends. `positions`: those that the cluster has committed. */
-export async function followReplication(
-  session: FollowSession,
-  positions: ReadonlyMap<string, string>,
-): Promise<void> {
-  const { redis, copier, reporter, signal, spoolBytesMax } = session;
-  if (await redis.isResharding()) throw new CommandError(RESHARDED);
-  const connect = async (at: number, from: StreamPosition | null): Promise<Link> => {
-    signal.throwIfAborted();
-    const locate = async (): Promise<Address> => (await primariesOf(redis))[at] as Address;
-    const replica = new Replica({ login: loginOf(redis.target), locate, spoolBytesMax, reporter });
-    signal.addEventListener('abort', () => replica.close());
-    await replica.connect(from);
-    const link: Link = { replica, from, applying: null, isDiscarded: false };
-    void replica.receive().catch(async (error: unknown) => {
-      // Redis may have restarted, so the spool may hold the only copy of some writes.
-      if (replica.committed > 0) await (replica.stream.end(), link.applying?.catch(() => {}));
-      if (!link.isDiscarded) copier.fail(error);
-    });
-    return link;
-  };
-  const stored = redis.primaries.map(({ name }) => parsePosition(positions.get(name)));
-  const canResume = !stored.includes(null);
-  let links = await Promise.all(stored.map((from, at) => connect(at, canResume ? from : null)));
-  let copying = 0;
-  if (links.some(({ replica }) => replica.snapshot !== null)) {
-    if (canResume) reporter.note("Redis can't continue where the import stopped; copying everything again");
-    links = await Promise.all(
-      links.map(async (link, at) => {
-        if (link.replica.snapshot !== null) return link;
-        link.isDiscarded = true;
-        link.replica.close();
-        return connect(at, null);
-      }),
-    );
-    // The old copy stays if Redis fails to write its snapshot.
-    await session.startFullCopy(
-      Promise.all(links.map(async ({ replica }) => replica.snapshot?.whenReadable())),
-    );
-    copying = links.length;
-  } else reporter.note('resuming the import');
-  const replicas = links.map(({ replica }) => replica);
-  copier.behindMs = () => (copying > 0 ? null : Math.max(...replicas.map(({ behindMs }) => behindMs)));
-  const apply = async ({ replica, from }: Link, at: number): Promise<void> => {
-    const { snapshot, id, start: offset } = replica;
-    const { name } = redis.primaries[at] as Primary;
-    if (snapshot !== null) {
-      await applySnapshot(session, name, snapshot, new Offset(replica, offset, 0), at === 0);
-      copying--;
-    }
-    const start = snapshot === null && from !== null ? from : { id, offset, database: 0, done: 0 };
-    await applyStream(session, name, replica, start, at === 0);
-  };
-  const applying = links.map((link, at) => (link.applying = apply(link, at)));
-  await Promise.all([...applying, watch(session, replicas), confirmCutovers(session, replicas)]);
-}
-
+/** The replication link to one primary. */
 interface Link {
+  readonly name: string;
   readonly replica: Replica;
   readonly from: StreamPosition | null;
-  applying: Promise<void> | null;
+  /** Resolves when everything that has arrived on a failed link is committed. */
+  drained: Promise<unknown> | null;
   isDiscarded: boolean;
+}
+
+/** Runs until it fails, or the attempt ends. */
+export async function followReplication(attempt: ImportAttempt, copy: Copy): Promise<void> {
+  const { redis, copier } = attempt;
+  if (await redis.isResharding()) throw new CommandError(RESHARDED);
+  const links = await synchronize(attempt, copy);
+  const replicas = links.map(({ replica }) => replica);
+  // Each primary of a Redis Cluster has libraries of its own, so their commands can't simply be replayed.
+  const copyLibraries =
+    links.length === 1
+      ? null
+      : () =>
+          redis.withCurrent((current) =>
+            sourcesAt(current, replicas).then(() => copy.copyLibraries(current)),
+          );
+  await copyLibraries?.();
+  const snapshots = links.map((link) => applySnapshot(attempt, link, copyLibraries === null));
+  const copied = Promise.all(snapshots).then(() => {
+    copier.behindMs = () => Math.max(...replicas.map(({ behindMs }) => behindMs));
+    return copier.commit([]);
+  });
+  const streams = links.map((link, at) => {
+    const applied = snapshots[at]?.then(() => applyStream(attempt, link, copyLibraries));
+    return (link.drained = Promise.all([copied, applied]));
+  });
+  await Promise.all([...streams, watch(attempt, copy, replicas), confirmCutovers(attempt, replicas)]);
+}
+
+/** Resumes the streams of all primaries, or else begins a full copy of all. */
+async function synchronize(attempt: ImportAttempt, copy: Copy): Promise<Link[]> {
+  const { redis, reporter } = attempt;
+  const stored = redis.primaries.map(({ name }) => parsePosition(copy.positionOf(name)));
+  const canResume = !stored.includes(null);
+  let links = await Promise.all(stored.map((from, at) => connect(attempt, at, canResume ? from : null)));
+  const replicas = (): Replica[] => links.map(({ replica }) => replica);
+  if (replicas().every(({ snapshot }) => snapshot === null)) {
+    reporter.note('resuming the import');
+    await copy.follow(await sourcesAt(redis, replicas()));
+    return links;
+  }
+  links = await Promise.all(
+    links.map(async (link, at) => {
+      if (link.replica.snapshot !== null) return link;
+      link.isDiscarded = true;
+      link.replica.close();
+      return connect(attempt, at, null);
+    }),
+  );
+  const sources = await sourcesAt(redis, replicas());
+  await copy.requireReplaceableBy(sources);
+  if (canResume) reporter.note("Redis can't continue where the import stopped; copying everything again");
+  reporter.startFullCopy();
+  // The cluster keeps its data if Redis fails to write its snapshot.
+  await Promise.all(replicas().map(async ({ snapshot }) => snapshot?.whenReadable()));
+  await copy.clear(sources);
+  return links;
+}
+
+async function connect(attempt: ImportAttempt, at: number, from: StreamPosition | null): Promise<Link> {
+  const { redis, copier, reporter, signal, spoolBytesMax } = attempt;
+  signal.throwIfAborted();
+  const locate = (): Promise<Address> =>
+    redis.withCurrent(async ({ layout, primaries }) => {
+      if (layout !== redis.layout) throw new CommandError(RESHARDED);
+      return (primaries[at] as Primary).node.address;
+    });
+  const replica = new Replica({ login: loginOf(redis.target), locate, spoolBytesMax, reporter });
+  signal.addEventListener('abort', () => replica.close());
+  await replica.connect(from);
+  const { name } = redis.primaries[at] as Primary;
+  const link: Link = { name, replica, from, drained: null, isDiscarded: false };
+  void replica.receive().catch(async (error: unknown) => {
+    // Redis may have restarted, so the spools may hold the only copy of some writes.
+    replica.stream.end();
+    if (replica.snapshot?.isEnded !== false) await link.drained?.catch(() => {});
+    if (!link.isDiscarded) copier.fail(error);
+  });
+  return link;
+}
+
+/**
+ * Describes the primaries as of the start of their streams. Throws unless they are the ones that send them.
+ */
+async function sourcesAt(redis: Redis, replicas: readonly Replica[]): Promise<ObservedSource[]> {
+  return (await observe(redis)).map((source, at) => {
+    const replica = replicas[at];
+    if (source.replicationId === replica?.id) return { ...source, offset: replica.start };
+    throw new ConnectionLost(`${source.address} has restarted or failed over`, false);
+  });
 }
 
 /** Tells a cutover when everything that has arrived is committed. One with --force has no other evidence. */
 async function confirmCutovers(
-  { copier, signal }: FollowSession,
+  { copier, signal }: ImportAttempt,
   replicas: readonly Replica[],
 ): Promise<void> {
   for (let [confirmed, idlePolls] = ['', 0]; ; await sleep(IDLE_POLL_MS, null, { signal })) {
@@ -147,38 +174,39 @@ async function confirmCutovers(
   }
 }
 
-/** Returns the current addresses of the primaries. */
-async function primariesOf(redis: Redis): Promise<Address[]> {
-  const current = await Redis.open(redis.target);
-  current.close();
-  if (current.layout !== redis.layout) throw new CommandError(RESHARDED);
-  return current.primaries.map(({ node }) => node.address);
-}
-
-async function watch({ redis, signal }: FollowSession, replicas: readonly Replica[]): Promise<void> {
+/** Notices failovers and reshardings. A lookup that fails says nothing about the streams. */
+async function watch(
+  { redis, copier, reporter, signal }: ImportAttempt,
+  copy: Copy,
+  replicas: readonly Replica[],
+): Promise<void> {
+  const examine = async (current: Redis): Promise<void> => {
+    if (current.layout !== redis.layout) return copier.fail(new CommandError(RESHARDED));
+    for (const [at, { node }] of current.primaries.entries()) {
+      const replica = replicas[at] as Replica;
+      if (node.name !== nameOf(replica.address ?? node.address))
+        replica.disconnect('the primary has changed');
+    }
+    if (replicas.every(({ behindMs }) => behindMs < LOOKUP_MS))
+      await copy.follow(await sourcesAt(current, replicas));
+  };
   for (;;) {
     await sleep(LOOKUP_MS, null, { signal });
-    const addresses = await primariesOf(redis).catch((error: unknown) => {
-      if (error instanceof ConnectionLost) return [];
-      throw error;
-    });
-    addresses.forEach((address, at) => {
-      const replica = replicas[at] as Replica;
-      if (nameOf(address) !== nameOf(replica.address ?? address))
-        replica.disconnect('the primary has changed');
+    await redis.withCurrent(examine).catch((error: unknown) => {
+      if (!(error instanceof ConnectionLost || error instanceof TransferEnded))
+        reporter.warn(`the import can't look for a failover of Redis: ${failureOf(error)}`);
     });
   }
 }
 
-/** `takesFunctions`: every primary of a Redis Cluster has the same libraries, so only one supplies them. */
 async function applySnapshot(
-  session: FollowSession,
-  source: string,
-  snapshot: Spool,
-  end: Position,
+  attempt: ImportAttempt,
+  { name, replica }: Link,
   takesFunctions: boolean,
 ): Promise<void> {
-  const batches = new Batches(session, source, COPYING);
+  const { snapshot, start } = replica;
+  if (snapshot === null) return;
+  const batches = new Batches(attempt, name, COPYING);
   let lastKey: string | undefined;
   try {
     const input = new Input('the snapshot of Redis', snapshot);
@@ -187,25 +215,32 @@ async function applySnapshot(
       if (!isLibrary || takesFunctions) batches.add(args, database);
       if (!isLibrary && args[0] !== 'XGROUP' && args[1] !== lastKey) {
         lastKey = args[1];
-        session.reporter.keys++;
+        attempt.reporter.keys++;
       }
       if (batches.isFull) await batches.flush(false);
     }
   } catch (error) {
     throw error instanceof FileError ? new CommandError(error.message, { cause: error }) : error;
   }
-  await batches.finish(end);
+  await batches.finish(new Offset(replica, start, 0, start));
 }
 
+/** `copyLibraries`: if not null, is called instead of replaying FUNCTION. */
 async function applyStream(
-  session: FollowSession,
-  source: string,
-  replica: Replica,
-  start: StreamPosition,
-  takesFunctions: boolean,
+  attempt: ImportAttempt,
+  link: Link,
+  copyLibraries: (() => Promise<void>) | null,
 ): Promise<void> {
-  let { id, offset, database } = start;
-  const batches = new Batches(session, source, new Offset(replica, offset, database), start.done);
+  const { replica } = link;
+  const afterSnapshot = { id: '', offset: replica.start, database: 0, done: 0, lastWrite: replica.start };
+  const start = replica.snapshot === null ? (link.from ?? afterSnapshot) : afterSnapshot;
+  let { id, offset, database, lastWrite } = start;
+  const batches = new Batches(
+    attempt,
+    link.name,
+    new Offset(replica, offset, database, lastWrite),
+    start.done,
+  );
   const parser = new RequestParser(Infinity);
   let isInTransaction = false;
   /** Whether commands after the start have been committed, and the stream has not passed them yet. */
@@ -215,32 +250,33 @@ async function applyStream(
     for (let args = parser.next(); args !== null; args = parser.next()) {
       offset += requestBytes(args);
       const name = (args[0] as string).toUpperCase();
+      if (!WITHOUT_DATA.has(name)) lastWrite = offset;
       if (name === 'MULTI') isInTransaction = true;
       else if (name === 'EXEC') isInTransaction = false;
       else if (name === 'SELECT') database = Number(args[1]);
-      else if (name === 'REPLCONF') replica.acknowledge();
-      else if (session.redis.isCluster && needsFullCopy(name, session.redis)) {
+      else if (name === 'FUNCTION' && copyLibraries !== null) await copyLibraries();
+      else if (attempt.redis.isCluster && needsFullCopy(name, attempt.redis)) {
+        if (name.startsWith('FLUSH')) attempt.copier.behindMs = () => null;
         await batches.finish(COPYING);
         if (!name.startsWith('FLUSH')) throw new CommandError(RESHARDED);
         throw new Interrupted('one primary of the Redis Cluster was flushed');
-      } else if (isForCluster(name, args, takesFunctions)) batches.add(args, database);
+      } else if (isForCluster(name, args)) batches.add(args, database);
       isCatchingUp &&= isInTransaction;
-      if (!isInTransaction) batches.reach(new Offset(replica, offset, database));
+      if (!isInTransaction) batches.reach(new Offset(replica, offset, database, lastWrite));
       if (batches.isFull) await batches.flush(false);
     }
     if (parser.error !== null)
       throw new CommandError(`the stream of Redis is invalid at offset ${offset}: ${parser.error}`);
     if (id !== replica.id && !isInTransaction && !isCatchingUp)
-      batches.reach(new Offset(replica, offset, database));
+      batches.reach(new Offset(replica, offset, database, lastWrite));
     id = replica.id;
     if (replica.stream.isEmpty) await batches.flush(true);
   }
   await batches.drain();
 }
 
-function isForCluster(name: string, args: readonly string[], takesFunctions: boolean): boolean {
-  if (name === 'FUNCTION') return takesFunctions;
-  return name !== 'PING' && (name !== 'PUBLISH' || args[1] !== SENTINEL_CHANNEL);
+function isForCluster(name: string, args: readonly string[]): boolean {
+  return name !== 'PING' && name !== 'REPLCONF' && (name !== 'PUBLISH' || args[1] !== HELLO_CHANNEL);
 }
 
 /** Whether a command of a Redis Cluster moves slots, or would delete the keys of other primaries. */

@@ -1,8 +1,9 @@
-/**
- * Connections to the Redis of a live import or export: one server, a primary behind Sentinel, or a cluster.
- */
-import type { Command } from '../../formats/commands.ts';
+/** Finds the primaries of Redis: one server, a primary behind Sentinel, or those of a Redis Cluster. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CommandError } from '../../common/command-error.ts';
 import { utf8Of } from '../../formats/text.ts';
+import { type Address, ConnectionLost, distinct, nameOf } from '../../resp-client/address.ts';
+import { fieldsOf, itemsOf, type Reply } from '../../resp-client/replies.ts';
 import {
   ALL_SLOTS,
   coversOnce,
@@ -11,114 +12,24 @@ import {
   type Ranges,
   rangesText,
 } from '../../store/slots/ranges.ts';
-import { type Address, CONNECT_MS_MAX, ConnectionLost, distinct, nameOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
-import { Connection } from '../../resp-client/connection.ts';
 import { rangesIn, type SlotRange } from '../cluster/cluster-link.ts';
-import {
-  fieldsOf,
-  IDLE_TIMEOUT_MS,
-  infoOf,
-  itemsOf,
-  pipeline,
-  type Reply,
-  ReplyError,
-} from '../../resp-client/replies.ts';
+import { loginOf, RedisNode, type RedisTarget } from './node.ts';
 
-/** Errors of a server that is starting, or is no longer the primary of the keys. */
-const TRANSIENT_CODES: ReadonlySet<string> = new Set(
-  'ASK BUSY CLUSTERDOWN LOADING MASTERDOWN MOVED NOMASTERLINK READONLY TRYAGAIN UNBLOCKED'.split(' '),
-);
 /** A replica may replicate another replica. */
 const HOPS_MAX = 4;
+const BUSY_MS_MAX = 10_000;
+const RETRY_MS = 250;
 
-export interface RedisTarget {
-  /** Servers or Sentinels to ask for the primaries. */
-  readonly addresses: readonly Address[];
-  readonly user: string | undefined;
-  readonly password: string | undefined;
-  readonly sentinelPassword: string | undefined;
-  /** The name of the primary at the Sentinels. */
-  readonly master: string | undefined;
-}
-
-/** The name of Redis in messages, and in the state of a transfer. */
-export function labelOf({ addresses }: RedisTarget): string {
-  return encodeURI(addresses.map(nameOf).join()).replaceAll('%5B', '[').replaceAll('%5D', ']');
-}
-
-export function loginOf({ user, password }: RedisTarget): Command[] {
-  if (user === undefined && password === undefined) return [];
-  return [['AUTH', ...(user === undefined ? [] : [utf8Of(user)]), utf8Of(password ?? '')]];
-}
-
-export function isTransient(reply: Reply | undefined): boolean {
-  return reply instanceof ReplyError && TRANSIENT_CODES.has(reply.code);
-}
-
-export class RedisNode {
+/** A Sentinel, and its name for the primary. */
+export interface Monitor {
   readonly address: Address;
-  readonly connection: Connection;
-  #last: Promise<unknown> = Promise.resolve();
-
-  private constructor(address: Address, connection: Connection) {
-    this.address = address;
-    this.connection = connection;
-  }
-
-  static async open(address: Address, login: readonly Command[]): Promise<RedisNode> {
-    const connection = await Connection.open(address);
-    const replies = await pipeline(connection, [...login, ['PING']], CONNECT_MS_MAX);
-    const error = replies.find((reply) => reply instanceof ReplyError);
-    if (error === undefined || error.code === 'MISCONF' || isTransient(error))
-      return new RedisNode(address, connection);
-    connection.close();
-    throw new CommandError(
-      `${nameOf(address)} replied: ${error.text} Put the user and password into its URL, or the password into REDISCLI_AUTH (for a Sentinel, SENTINEL_AUTH)`,
-    );
-  }
-
-  /** Sends a pipeline after the earlier ones. Rejects with `ConnectionLost` if a retry may succeed. */
-  readonly ask = (
-    requests: readonly Command[],
-    timeoutMs: number = IDLE_TIMEOUT_MS,
-  ): Promise<readonly Reply[]> => {
-    const result = this.#last.then(async () => {
-      const replies = await pipeline(this.connection, requests, timeoutMs);
-      const error = replies.find(isTransient) as ReplyError | undefined;
-      if (error === undefined) return replies;
-      throw new ConnectionLost(`${nameOf(this.address)} replied: ${error.text}`, false);
-    });
-    this.#last = result.catch(() => {});
-    return result;
-  };
-
-  /** Sends one request, and throws if it is rejected. */
-  async call(...request: string[]): Promise<Reply> {
-    const [reply = null] = await this.ask([request]);
-    if (!(reply instanceof ReplyError)) return reply;
-    throw new CommandError(
-      `${nameOf(this.address)} rejected ${request.slice(0, 2).join(' ')}: ${reply.text}`,
-    );
-  }
-
-  async info(section: string): Promise<ReadonlyMap<string, string>> {
-    return infoOf(await this.call('INFO', section));
-  }
-
-  async mode(): Promise<string | undefined> {
-    const server = await this.info('server');
-    return server.get('redis_mode') ?? server.get('server_mode');
-  }
-
-  /** The addresses of its replicas. An import announces the port 0. */
-  async replicas(): Promise<Address[]> {
-    return [...(await this.info('replication'))].flatMap(([name, value]) => {
-      const [, host = '', port = '0'] = (/^slave\d+$/.test(name) && /^ip=(.*?),port=(\d+)/.exec(value)) || [];
-      return port === '0' ? [] : [{ ...this.address, host, port: Number(port) }];
-    });
-  }
+  readonly master: string;
 }
+
+/** What the address was at which the primaries were found. */
+type Entry =
+  | { readonly role: 'primary' | 'replica'; readonly address: Address }
+  | ({ readonly role: 'sentinel' } & Monitor);
 
 export interface Primary {
   /** Its slots as text, which stay the same in a failover. */
@@ -133,11 +44,13 @@ export class Redis {
   readonly target: RedisTarget;
   readonly primaries: readonly [Primary, ...Primary[]];
   readonly isCluster: boolean;
+  readonly entry: Entry;
 
-  private constructor(target: RedisTarget, primaries: Redis['primaries'], isCluster: boolean) {
+  private constructor(target: RedisTarget, primaries: Redis['primaries'], isCluster: boolean, entry: Entry) {
     this.target = target;
     this.primaries = primaries;
     this.isCluster = isCluster;
+    this.entry = entry;
   }
 
   /** Rejects with `ConnectionLost` if no address leads to the primaries. */
@@ -153,10 +66,20 @@ export class Redis {
         lost ??= error;
       } finally {
         for (const each of opened)
-          if (redis?.primaries.some(({ node }) => node === each) !== true) each.connection.close();
+          if (redis?.primaries.some(({ node }) => node === each) !== true) each.close();
       }
     }
     throw lost;
+  }
+
+  /** Like {@link open}, but waits a little for a server that is running and has a passing error. */
+  static async openWhenReady(target: RedisTarget): Promise<Redis> {
+    for (const deadline = performance.now() + BUSY_MS_MAX; ; await sleep(RETRY_MS))
+      try {
+        return await Redis.open(target);
+      } catch (error) {
+        if (!(error instanceof ConnectionLost) || error.unsent || performance.now() > deadline) throw error;
+      }
   }
 
   static async #discover(target: RedisTarget, address: Address, opened: RedisNode[]): Promise<Redis> {
@@ -178,29 +101,46 @@ export class Redis {
       throw new CommandError(
         `${nameOf(address)} is a node of kvorum, not Redis; pass the cluster with --url`,
       );
+    const entry: Entry =
+      mode === 'sentinel'
+        ? { role: 'sentinel', address, master: await masterAt(node, target.master) }
+        : {
+            role: (await node.info('replication')).get('role') === 'master' ? 'primary' : 'replica',
+            address,
+          };
     if (mode === 'cluster') {
       const { owners, others } = ownersIn(await node.call('CLUSTER', 'SLOTS'), address);
       const primaries: Primary[] = [];
       for (const { at, slots } of owners)
         primaries.push({ name: rangesText(slots), slots, node: await open(at) });
       const addresses = distinct([...target.addresses, ...others]);
-      return new Redis({ ...target, addresses }, primaries as [Primary], true);
+      return new Redis({ ...target, addresses }, primaries as [Primary], true, entry);
     }
-    if (mode === 'sentinel') node = await open(await masterAt(node, target.master));
+    if (entry.role === 'sentinel') {
+      const [host, port] = itemsOf(await node.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', entry.master));
+      node = await open({ host: host as string, port: Number(port) });
+    }
     const addresses = [...target.addresses];
     for (let hops = 0; hops < HOPS_MAX; hops++) {
       const replication = await node.info('replication');
       if (replication.get('role') === 'master') {
         if (mode !== 'sentinel') addresses.push(...(await node.replicas()));
         const primary = { name: rangesText(ALL_SLOTS), slots: ALL_SLOTS, node };
-        return new Redis({ ...target, addresses: distinct(addresses) }, [primary], false);
+        return new Redis({ ...target, addresses: distinct(addresses) }, [primary], false, entry);
       }
+      if (mode === 'sentinel')
+        throw new ConnectionLost(`${node.name}, which Sentinel names as the primary, is a replica`, false);
       node = await open({
         host: replication.get('master_host') ?? '',
         port: Number(replication.get('master_port')),
       });
     }
     throw new ConnectionLost(`${nameOf(address)} is a replica without a primary`, true);
+  }
+
+  /** The addresses of the primaries, for messages. */
+  get name(): string {
+    return this.primaries.map(({ node }) => node.name).join(', ');
   }
 
   /** The assignment of slots. */
@@ -225,25 +165,18 @@ export class Redis {
     return Promise.all(this.primaries.map(({ node }) => use(node)));
   }
 
-  /** Sends a request to all replicas. Returns the errors. */
-  async tellReplicas(...request: string[]): Promise<string[]> {
-    const results = await Promise.allSettled(
-      (await this.each((node) => node.replicas())).flat().map(async (address) => {
-        const node = await RedisNode.open(address, loginOf(this.target));
-        await node.call(...request).finally(() => node.connection.close());
-      }),
-    );
-    return results.flatMap((result) =>
-      result.status === 'rejected' ? (result.reason as Error).message : [],
-    );
+  /** Calls `use` with new connections to the servers that are the primaries now. */
+  async withCurrent<T>(use: (current: Redis) => Promise<T>): Promise<T> {
+    const current = await Redis.open(this.target);
+    return use(current).finally(() => current.close());
   }
 
   close(): void {
-    for (const { node } of this.primaries) node.connection.close();
+    for (const { node } of this.primaries) node.close();
   }
 }
 
-async function masterAt(sentinel: RedisNode, name: string | undefined): Promise<Address> {
+async function masterAt(sentinel: RedisNode, name: string | undefined): Promise<string> {
   const masters = itemsOf(await sentinel.call('SENTINEL', 'MASTERS')).map(fieldsOf);
   const names = masters.map((master) => master.get('name') as string);
   const chosen = name === undefined ? (names.length === 1 ? names[0] : undefined) : utf8Of(name);
@@ -251,8 +184,7 @@ async function masterAt(sentinel: RedisNode, name: string | undefined): Promise<
     throw new CommandError(
       `the Sentinel at ${nameOf(sentinel.address)} monitors ${names.join(', ') || 'nothing'}; choose one with --master`,
     );
-  const [host, port] = itemsOf(await sentinel.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', chosen));
-  return { host: host as string, port: Number(port) };
+  return chosen;
 }
 
 /** Parses a reply to CLUSTER SLOTS from `asked`. Returns the primaries in the order of their slots. */

@@ -11,9 +11,10 @@ import { type Cursor, FileError, Input } from '../../formats/input.ts';
 import { type Address, ConnectionLost, connectTo, nameOf } from '../../resp-client/address.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
-import { isTransient } from './redis.ts';
+import { isTransient } from './node.ts';
 import type { Reporter } from '../reporter.ts';
 import { Spool } from './spool.ts';
+import { Interrupted } from '../state-machine.ts';
 
 /** A primary pings its replicas every ten seconds by default, so a longer silence counts as lag. */
 const PING_MS_MAX = 12_000;
@@ -26,9 +27,6 @@ const LINE_BYTES_MAX = 4096;
 const VALKEY_VERSION = '9.1.0';
 /** The resolution of the lag. */
 const ARRIVAL_MS = 10;
-
-/** The import has to start again from the position that the cluster has committed. */
-export class Interrupted extends Error {}
 
 export interface ReplicaOptions {
   readonly login: readonly Command[];

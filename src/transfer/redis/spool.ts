@@ -29,6 +29,10 @@ export class Spool {
   #isEnded = false;
   #wake: (() => void) | null = null;
 
+  get isEnded(): boolean {
+    return this.#isEnded;
+  }
+
   get isEmpty(): boolean {
     return this.#chunks.length + this.#files.length === 0;
   }

@@ -1,0 +1,146 @@
+/** The parts of a cutover that differ between an import and an export. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CommandError } from '../../common/command-error.ts';
+import {
+  CONFIRMED_CUTOVER,
+  LEFT_OUT,
+  positionOf,
+  statusOf,
+  transferCall,
+  type TransferStatus,
+} from '../cluster/copier.ts';
+import { changeSinceRecord, OTHER_CLIENTS } from '../export/write-audit.ts';
+import { identityOfImport, isByScan, observe, sourcesOf, whyUnrelated } from '../import/lineage.ts';
+import { RESHARDED } from '../import/replication.ts';
+import { countersOf, Identity } from '../redis/counters.ts';
+import { Fence, isPaused, lowerFence } from '../redis/fence.ts';
+import type { Redis } from '../redis/redis.ts';
+import type { Service } from '../redis/service.ts';
+import { awaitStatus, catchUp } from './catch-up.ts';
+import { type CutoverContext, preparing } from './steps.ts';
+
+const POLL_MS = 5;
+
+export interface Handover {
+  readonly warnings: readonly string[];
+  /** Stops the writes at the source, and waits until the target has them all. `check` throws to give up. */
+  drain(name: string, check: () => void): Promise<void>;
+  /** The last step before the target becomes writable. Returns the state of Redis. */
+  seal(): Promise<Identity>;
+  /** Throws if Redis has lost or accepted writes since, or may do so. */
+  verify(sealed: Identity): Promise<void>;
+  /** Undoes what was done at Redis. Returns the failures. */
+  release(): Promise<string[]>;
+}
+
+/** Throws unless this is the Redis that the copier works with. Returns the state of the transfer. */
+export async function requireSameRedis(
+  redis: Redis,
+  { link, clusterId }: CutoverContext,
+): Promise<TransferStatus> {
+  const status = await statusOf(link);
+  if (status === null || status.isFinished) throw new CommandError('the transfer has ended meanwhile');
+  const { direction, identity, peer } = status;
+  if (status.copier === '')
+    throw new CommandError(`kvorum ${direction} --follow is not running; start it again`);
+  if (await redis.isResharding()) throw new CommandError(RESHARDED);
+  const isSame =
+    direction === 'export'
+      ? (await Identity.of(redis, clusterId)).hasServersOf(new Identity(identity))
+      : identity === (await identityOfImport(redis, isByScan(status))) &&
+        whyUnrelated(sourcesOf(status), await observe(redis)) === null;
+  if (isSame) return status;
+  throw new CommandError(
+    `this Redis is not the one of the ${direction} (${peer}), or it has restarted, failed over, moved slots or evicted keys; see the output of --follow`,
+  );
+}
+
+export async function importHandover(
+  service: Service,
+  context: CutoverContext,
+  byScan: boolean,
+): Promise<Handover> {
+  const { redis } = service;
+  const { link, clusterId } = context;
+  const fence = await Fence.plan(service);
+  let fenced: Identity;
+  const seal = async (): Promise<Identity> => {
+    await fence.makeFinal();
+    const current = await Identity.of(redis, clusterId);
+    if (!current.hasDataOf(fenced)) throw new CommandError('Redis has accepted writes in spite of its pause');
+    return current;
+  };
+  return {
+    warnings: fence.gaps,
+    async drain(name, giveUp) {
+      const check = async ({ cutover }: TransferStatus): Promise<void> => {
+        giveUp();
+        if (cutover !== name) throw new CommandError('this cutover was undone, or another has replaced it');
+        await fence.renew();
+      };
+      // Recorded first, so that the copier can remove the fence if this process dies.
+      await transferCall(link, 'CUTOVER', 'BEGIN', preparing(name));
+      await fence.raise();
+      fenced = await Identity.of(redis, clusterId);
+      await transferCall(link, 'CUTOVER', 'BEGIN', name);
+      if (!byScan) return catchUp({ link, redis, check });
+      await awaitStatus({ link, check }, (status) => positionOf(status, CONFIRMED_CUTOVER) === name);
+    },
+    seal,
+    async verify() {
+      if ((await isPaused(redis)) === false) throw new CommandError('Redis is no longer paused');
+      await seal();
+    },
+    release: () => lowerFence(service),
+  };
+}
+
+export function exportHandover(service: Service, context: CutoverContext): Handover {
+  const { redis } = service;
+  const { link, clusterId } = context;
+  return {
+    warnings: service.missingReplicas.map(
+      (reason) => `a replica of Redis may lack the last writes (${reason})`,
+    ),
+    async drain(name, check) {
+      await transferCall(link, 'CUTOVER', 'BEGIN', name);
+      await awaitStatus({ link, check }, ({ firstChange }) => firstChange === null);
+      await awaitReplicas(service, check);
+    },
+    async seal() {
+      const [status, counters] = [await requireSameRedis(redis, context), await countersOf(redis)];
+      const change = changeSinceRecord(status, counters);
+      if (
+        change !== null &&
+        !(change.startsWith(OTHER_CLIENTS) && positionOf(status, LEFT_OUT) !== undefined)
+      )
+        throw new CommandError(`${change}; see the output of --follow`);
+      await service.requireNoFailover();
+      return Identity.of(redis, clusterId, counters);
+    },
+    async verify(sealed) {
+      await service.requireNoFailover();
+      const status = await statusOf(link);
+      if (status !== null && positionOf(status, LEFT_OUT) !== undefined) return;
+      if (!(await Identity.of(redis, clusterId)).hasDataOf(sealed))
+        throw new CommandError('another client has changed Redis during the cutover');
+    },
+    release: async () => [],
+  };
+}
+
+/** Waits until a failover of Redis would lose none of the writes that the cluster has acknowledged. */
+async function awaitReplicas({ redis, replicas }: Service, check: () => void): Promise<void> {
+  const offsets = new Map((await observe(redis)).map(({ replicationId, offset }) => [replicationId, offset]));
+  for (const replica of replicas)
+    for (; ; await sleep(POLL_MS)) {
+      const info = await replica.info('replication');
+      const wanted = offsets.get(info.get('master_replid') ?? '') ?? Infinity;
+      if (info.get('role') === 'master' || Number(info.get('master_repl_offset')) >= wanted) break;
+      if (info.get('master_link_status') === 'down')
+        throw new CommandError(
+          `the replica ${replica.name} is not in sync with its primary; run the cutover again when it is, or stop it`,
+        );
+      check();
+    }
+}

@@ -1,0 +1,129 @@
+/** Finds the Sentinels of a primary, and suspends their failovers. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CommandError } from '../../common/command-error.ts';
+import { type Address, CONNECT_MS_MAX } from '../../resp-client/address.ts';
+import { fieldsOf, itemsOf, plainOf, type Reply } from '../../resp-client/replies.ts';
+import { loginOf, RedisNode, type RedisTarget } from './node.ts';
+import type { Monitor, Redis } from './redis.ts';
+
+/** Each Sentinel announces itself on this channel of the primary every two seconds. */
+export const HELLO_CHANNEL = '__sentinel__:hello';
+const HELLO_MS_MAX = 3000;
+const POLL_MS = 50;
+/** How long a Sentinel gets to hear from the primary after a pause. */
+const PONG_MS_MAX = 2000;
+
+/**
+ * What a suspension adds to the settings, so that their values need not be stored elsewhere. The first also
+ * keeps a Sentinel from agreeing with one that was not reached. It lasts only 23 days, because Sentinel reads
+ * it from its file as 32 bits.
+ */
+const SUSPENSION = { 'down-after-milliseconds': 2_000_000_000, quorum: 1_000_000 } as const;
+
+/** Returns some Sentinels of the primary; null if it has some, and none has announced itself. */
+export async function findMonitors(redis: Redis): Promise<Monitor[] | null> {
+  if (redis.entry.role === 'sentinel') return [redis.entry];
+  const { node } = redis.primaries[0];
+  const count = redis.isCluster
+    ? 0
+    : Number(itemsOf(await node.tryCall('PUBSUB', 'NUMSUB', HELLO_CHANNEL))[1] ?? 0);
+  if (count === 0) return [];
+  const found = new Map<string, Monitor>();
+  const subscriber = await RedisNode.open(node.address, loginOf(redis.target));
+  subscriber.connection.onPush = (push) => {
+    const [host = '', port, id = '', , master] = (itemsOf(plainOf(push))[2] as string).split(',');
+    if (master !== undefined)
+      found.set(id, { address: { ...node.address, host, port: Number(port) }, master });
+  };
+  try {
+    await subscriber.tryCall('SUBSCRIBE', HELLO_CHANNEL);
+    for (const end = performance.now() + HELLO_MS_MAX; found.size < count && performance.now() < end; )
+      await sleep(POLL_MS);
+  } finally {
+    subscriber.close();
+  }
+  return found.size === 0 ? null : [...found.values()];
+}
+
+export class Sentinel {
+  readonly node: RedisNode;
+  readonly master: string;
+
+  private constructor(node: RedisNode, master: string) {
+    this.node = node;
+    this.master = master;
+    node.timeoutMs = CONNECT_MS_MAX;
+  }
+
+  /** Uses the login of Redis only if the Sentinel rejects its own. */
+  static async open({ address, master }: Monitor, target: RedisTarget): Promise<Sentinel> {
+    const own = loginOf({ ...target, user: undefined, password: target.sentinelPassword });
+    const node = await RedisNode.open(address, own).catch((error: unknown) => {
+      if (error instanceof CommandError) return RedisNode.open(address, loginOf(target));
+      throw error;
+    });
+    return new Sentinel(node, master);
+  }
+
+  /** The other Sentinels or the replicas that it knows, including those that are down. */
+  async addressesOf(kind: 'SENTINELS' | 'REPLICAS'): Promise<Address[]> {
+    return itemsOf(await this.node.call('SENTINEL', kind, this.master))
+      .map(fieldsOf)
+      .map((fields) => ({
+        ...this.node.address,
+        host: fields.get('ip') as string,
+        port: Number(fields.get('port')),
+      }))
+      .filter(({ port }) => port !== 0);
+  }
+
+  /** Whether it takes the server with this run id for the primary, and is not replacing it. */
+  async isSettledOn(runId: string): Promise<boolean> {
+    const view = await this.#view();
+    return view.get('runid') === runId && !(view.get('flags') as string).includes('failover');
+  }
+
+  /** How many Sentinels that are not suspended can start a failover. */
+  async quorum(): Promise<number> {
+    return Number((await this.#view()).get('quorum')) % SUSPENSION.quorum;
+  }
+
+  /** Whether this user may change its settings. The value is invalid, so nothing is changed. */
+  async canSuspend(): Promise<boolean> {
+    const replies = await this.node.ask([['SENTINEL', 'SET', this.master, 'quorum', '0']]);
+    return /Invalid argument/.test(JSON.stringify(replies));
+  }
+
+  suspend(): Promise<void> {
+    return this.#configure(true);
+  }
+
+  /** Waits for the PING that a pause has held back, because the primary would count as down at once. */
+  async resume(): Promise<void> {
+    for (const end = performance.now() + PONG_MS_MAX; performance.now() < end; await sleep(POLL_MS))
+      if (Number((await this.#view()).get('last-ping-sent')) < POLL_MS) break;
+    await this.#configure(false);
+  }
+
+  /**
+   * Reads the settings back, because a Sentinel that can't write its file applies them and reports an error.
+   */
+  async #configure(isSuspended: boolean): Promise<void> {
+    const missing = async (): Promise<string[]> => {
+      const view = await this.#view();
+      return Object.entries(SUSPENSION).flatMap(([name, added]) => {
+        const value = Number(view.get(name));
+        return value > added === isSuspended ? [] : [name, String(value + (isSuspended ? added : -added))];
+      });
+    };
+    const settings = await missing();
+    if (settings.length === 0) return;
+    await this.node.call('SENTINEL', 'SET', this.master, ...settings).catch(async (error: unknown) => {
+      if ((await missing()).length > 0) throw error;
+    });
+  }
+
+  async #view(): Promise<ReadonlyMap<Reply, Reply>> {
+    return fieldsOf(await this.node.call('SENTINEL', 'MASTER', this.master));
+  }
+}

@@ -1,0 +1,109 @@
+/**
+ * The phases of a live import or export, and what each request of the operator does in each. The phase is
+ * derived from the replicated state (`store/shard/transfer.ts`), so it survives every restart.
+ *
+ * ```
+ *        follow            all keys             cutover            verified
+ *   idle ──────▶ copying ──────────▶ following ────────▶ cutover ──────────▶ finished
+ *                 ▲   │                │   ▲                │ any error         │
+ *       --replace │   ▼  Redis changed │   └────────────────┴───────────────────┘
+ *                diverged ◀────────────┘                   undo
+ * ```
+ *
+ * `--abandon` leads from any phase to `idle`.
+ */
+import { CommandError } from '../common/command-error.ts';
+import { DIVERGED, positionOf, type TransferStatus } from './cluster/copier.ts';
+
+export type Direction = TransferStatus['direction'];
+type Phase = 'idle' | 'copying' | 'following' | 'diverged' | 'cutover' | 'finished';
+
+interface Actions {
+  follow: 'start' | 'resume';
+  cutover: 'cutOver' | 'verify';
+  force: 'finish' | 'none';
+  undo: 'release' | 'cancel' | 'revert';
+}
+
+/** Returns why a request is rejected. */
+type Objection = (direction: Direction, status: TransferStatus | null) => string;
+
+/** The copier has to start again from the position that the cluster has committed. */
+export class Interrupted extends Error {}
+
+/** Redis no longer holds the data set of the transfer, and the operator has to choose which side counts. */
+export class Diverged extends CommandError {
+  readonly reason: string;
+
+  constructor(reason: string, remedy: string) {
+    super(`${reason}; ${remedy}`);
+    this.reason = reason;
+  }
+}
+
+const notStarted: Objection = (direction) =>
+  `no ${direction} is in progress; start it with kvorum ${direction} redis://… --follow`;
+const isLive: Objection = (direction, status) =>
+  `${describe(status)} has finished with a cutover, and another would overwrite live data; if that is intended, run kvorum ${direction} --abandon first`;
+const hasDiverged: Objection = (direction, status) =>
+  `${describe(status)} has stopped: ${status && positionOf(status, DIVERGED)}; kvorum ${direction} --follow shows how to continue`;
+
+const TABLE: { readonly [Request in keyof Actions]: Record<Phase, Actions[Request] | Objection> } = {
+  follow: {
+    idle: 'start',
+    copying: 'resume',
+    following: 'resume',
+    diverged: 'resume',
+    cutover: 'resume',
+    finished: isLive,
+  },
+  cutover: {
+    idle: notStarted,
+    copying: 'cutOver',
+    following: 'cutOver',
+    diverged: hasDiverged,
+    cutover: 'cutOver',
+    finished: 'verify',
+  },
+  force: {
+    idle: notStarted,
+    copying: 'finish',
+    following: 'finish',
+    diverged: 'finish',
+    cutover: 'finish',
+    finished: 'none',
+  },
+  undo: {
+    idle: notStarted,
+    copying: 'release',
+    following: 'release',
+    diverged: 'cancel',
+    cutover: 'cancel',
+    finished: 'revert',
+  },
+};
+
+export function phaseOf(direction: Direction, status: TransferStatus | null): Phase {
+  if (status?.direction !== direction) return 'idle';
+  if (status.isFinished) return 'finished';
+  if (positionOf(status, DIVERGED)) return 'diverged';
+  if (status.cutover !== '') return 'cutover';
+  return status.behindMs === null ? 'copying' : 'following';
+}
+
+/** Throws if the current phase does not allow the request. */
+export function actionFor<Request extends keyof Actions>(
+  request: Request,
+  direction: Direction,
+  status: TransferStatus | null,
+): Actions[Request] {
+  if (status?.isFinished === false && status.direction !== direction)
+    throw new CommandError(`${describe(status)} is in progress; end it with --cutover or --abandon`);
+  const action: Actions[Request] | Objection = TABLE[request][phaseOf(direction, status)];
+  if (typeof action === 'function') throw new CommandError(action(direction, status));
+  return action;
+}
+
+function describe(status: TransferStatus | null): string {
+  return `the ${status?.direction === 'import' ? 'import from' : 'export to'} ${status?.peer}`;
+}
