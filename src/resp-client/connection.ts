@@ -47,9 +47,9 @@ export class Connection {
     socket.on('error', ({ message }) => this.#end(`${name}: ${message}`));
   }
 
-  /** Rejects with {@link ConnectionLost} if the server can't be reached. */
-  static async open(address: Address): Promise<Connection> {
-    const socket = await connectTo(address).catch((error: unknown) => {
+  /** Rejects with {@link ConnectionLost} if the server can't be reached. `signal` closes the connection. */
+  static async open(address: Address, signal?: AbortSignal): Promise<Connection> {
+    const socket = await connectTo(address, signal).catch((error: unknown) => {
       throw new ConnectionLost(`no connection to ${nameOf(address)}: ${messageOf(error)}`, true);
     });
     return new Connection(nameOf(address), socket);

@@ -18,7 +18,7 @@ import { exportFile, JSON_NEEDS_FILE } from './export.ts';
 import type { CompareFlags, ExportFlags, ImportFlags, LiveFlags } from './flags.ts';
 import { importFile } from './import.ts';
 import { offlineOrigin, serverOrigin } from '../../transfer/data/origin.ts';
-import { SlotWriter } from '../../transfer/cluster/slot-writer.ts';
+import { SessionWriter } from '../../transfer/cluster/session-writer.ts';
 import type { Connection } from '../../resp-client/connection.ts';
 
 const DATABASE = /^\d{1,9}$/;
@@ -77,12 +77,8 @@ async function importFromFile(file: string, flags: ImportFlags): Promise<void> {
     await importFile(
       file,
       { ...options, toDatabase: options.toDatabase ?? target.database ?? null },
-      async ({ bySlot }) => {
-        const link = await ClusterLink.to(target.addresses[0], target);
-        if (bySlot === true) return new SlotWriter(link);
-        await link.openSession();
-        return link;
-      },
+      async ({ bySlot = false }) =>
+        SessionWriter.open(await ClusterLink.to(target.addresses[0], target), bySlot),
       async () => {
         const link = await ClusterLink.to(target.addresses[0], target);
         asked.push(link);

@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { RequestParser } from '../../server/resp/parser.ts';
 import { ClusterLink } from './cluster-link.ts';
+import { SessionWriter } from './session-writer.ts';
 import type { Address } from '../../resp-client/address.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
 
@@ -54,6 +55,10 @@ async function linkTo({ address }: FakeNode): Promise<ClusterLink> {
   return link;
 }
 
+async function writerTo(server: FakeNode): Promise<SessionWriter> {
+  return SessionWriter.open(await linkTo(server), false);
+}
+
 /** Imitates the session of a node: a sequence number that has already run gets its first reply again. */
 class Session {
   runs = 0;
@@ -84,20 +89,18 @@ test('a command that ran before the connection broke does not run again', async 
     const reply = session.replyTo(request);
     return request[0] === 'INCR' && broken++ < 2 ? null : reply;
   });
-  const link = await linkTo(server);
-  await link.openSession();
-  expect(await link.run([['INCR', 'n']])).toEqual([1]);
-  expect(await link.run([['INCR', 'n']])).toEqual([2]);
+  const writer = await writerTo(server);
+  expect(await writer.run([['INCR', 'n']])).toEqual([1]);
+  expect(await writer.run([['INCR', 'n']])).toEqual([2]);
   expect(session.runs).toBe(2);
 });
 
 test('the next write reuses a sequence number that a read did not consume', async () => {
   const session = new Session();
   const server = await node((request) => (request[0] === 'GET' ? '$1\r\nx\r\n' : session.replyTo(request)));
-  const link = await linkTo(server);
-  await link.openSession();
-  expect(await link.run([['GET', 'n']])).toEqual(['x']);
-  expect(await link.run([['INCR', 'n']])).toEqual([1]);
+  const writer = await writerTo(server);
+  expect(await writer.run([['GET', 'n']])).toEqual(['x']);
+  expect(await writer.run([['INCR', 'n']])).toEqual([1]);
   expect(session.runs).toBe(1);
 });
 
@@ -109,9 +112,8 @@ test.each(['-UNKNOWN outcome\r\n', '-CLUSTERDOWN no leader\r\n', '-BUSY later\r\
     const server = await node((request) =>
       request[0] === 'INCR' && times++ < 1 ? trouble : session.replyTo(request),
     );
-    const link = await linkTo(server);
-    await link.openSession();
-    expect(await link.run([['INCR', 'n']])).toEqual([1]);
+    const writer = await writerTo(server);
+    expect(await writer.run([['INCR', 'n']])).toEqual([1]);
     const resumed = server.asked.filter((request) => request.includes('RESUME'));
     expect(resumed).toEqual(['KVORUM.SESSION RESUME 7 1', 'KVORUM.SESSION RESUME 7 1']);
   },
@@ -123,14 +125,18 @@ test('a redirected transaction is resent as a whole to the new node', async () =
   );
   const { port } = leader.address;
   const follower = await node(([name]) =>
-    name === 'MULTI' ? '+OK\r\n' : name === 'EXEC' ? '-EXECABORT\r\n' : `-MOVED 1 127.0.0.1:${port}\r\n`,
+    name === 'MULTI' || name === 'KVORUM.SESSION'
+      ? '+OK\r\n'
+      : name === 'EXEC'
+        ? '-EXECABORT\r\n'
+        : `-MOVED 1 127.0.0.1:${port}\r\n`,
   );
-  const link = await linkTo(follower);
+  const writer = await writerTo(follower);
   const commands = [
     ['SET', 'a', '1'],
     ['LPUSH', 'a', '2'],
   ];
-  expect(await link.run(commands)).toEqual(['OK', new ReplyError('WRONGTYPE no')]);
+  expect(await writer.run(commands)).toEqual(['OK', new ReplyError('WRONGTYPE no')]);
   expect(leader.asked).toEqual(['MULTI', 'SET a 1', 'LPUSH a 2', 'EXEC']);
 });
 
@@ -138,9 +144,8 @@ test('without a session, a command whose reply was lost fails with an unknown ou
   const server = await node(([name]) =>
     name === 'INCR' ? null : "-ERR unknown command 'KVORUM.SESSION'\r\n",
   );
-  const link = await linkTo(server);
-  await link.openSession();
-  await expect(link.run([['INCR', 'n']])).rejects.toThrow(
+  const writer = await writerTo(server);
+  await expect(writer.run([['INCR', 'n']])).rejects.toThrow(
     'the last commands may or may not have been applied',
   );
   expect(server.asked.filter((request) => request === 'INCR n')).toHaveLength(1);
@@ -150,10 +155,9 @@ test('commands whose replies are no longer cached count as applied', async () =>
   const server = await node(([name, verb]) =>
     name === 'KVORUM.SESSION' ? (verb === 'OPEN' ? ':7\r\n' : '+OK\r\n') : '-APPLIED before\r\n',
   );
-  const link = await linkTo(server);
-  await link.openSession();
-  expect(await link.run([['INCR', 'n']])).toBe(null);
-  await link.run([['INCR', 'n']]);
+  const writer = await writerTo(server);
+  expect(await writer.run([['INCR', 'n']])).toBe(null);
+  await writer.run([['INCR', 'n']]);
   expect(server.asked).toContain('KVORUM.SESSION RESUME 7 2');
 });
 
@@ -207,8 +211,8 @@ test('the user name and password are sent as UTF-8, as other clients send them',
 
 test('OOM is returned without a retry', async () => {
   let attempts = 0;
-  const full = await node(() => (attempts++ === 0 ? '-OOM full\r\n' : '+OK\r\n'));
-  expect(await (await linkTo(full)).run([['SET', 'a', '1']])).toEqual([new ReplyError('OOM full')]);
+  const full = await node(([name]) => (name === 'SET' && attempts++ === 0 ? '-OOM full\r\n' : '+OK\r\n'));
+  expect(await (await writerTo(full)).run([['SET', 'a', '1']])).toEqual([new ReplyError('OOM full')]);
 });
 
 // A new connection would keep the process from exiting.

@@ -1,81 +1,74 @@
 /**
- * A connection to a cluster that follows its leader. It follows redirects, waits while there is no leader,
- * and retries commands that definitely did not run. With a session (docs/guides/sessions.md), it also retries
- * commands that may have run, and they still run only once.
+ * The connections to a cluster. The link follows the leader, leaves nodes that fail or freeze, and retries
+ * after passing errors. Writes that must run only once go through `session-writer.ts`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
+import type { Command } from '../../formats/commands.ts';
 import {
   type Address,
   ADDRESS_REMEDY,
-  CONNECT_MS_MAX,
   ConnectionLost,
   type Credentials,
   distinct,
   movedTo,
   nameOf,
-  NEEDS_TLS,
 } from '../../resp-client/address.ts';
-import { itemsOf, type Reply, ReplyError, pipeline, IDLE_TIMEOUT_MS } from '../../resp-client/replies.ts';
-import { Connection } from '../../resp-client/connection.ts';
-import { rejectSentinel } from '../../resp-client/sentinel-port.ts';
-import type { Command } from '../../formats/commands.ts';
-import { utf8Of } from '../../formats/text.ts';
+import type { Connection } from '../../resp-client/connection.ts';
+import { itemsOf, type Reply, ReplyError, pipeline } from '../../resp-client/replies.ts';
+import { FrozenNodes } from './frozen-nodes.ts';
+import { type Greeting, handshake, NotAdmitted } from './handshake.ts';
+import { passingErrorIn, TryAgain } from './passing-errors.ts';
+import { leadersOf, rangesIn, type SlotRange } from './slot-map.ts';
 
-/**
- * Error codes of commands that did not run and can be retried. `OOM` is not listed: it lasts until an
- * operator acts.
- */
-export const RETRYABLE_CODES: ReadonlySet<string> = new Set([
-  'BUSY',
-  'CLUSTERDOWN',
-  'LOADING',
-  'MASTERDOWN',
-  'MOVED',
-  'READONLY',
-  'TRYAGAIN',
-]);
-/** Error code of commands that may have run. */
-export const UNKNOWN = 'UNKNOWN';
-const NEXT_IS = /^SEQGAP .*: (\d+) is the next/;
-/** Error codes of commands that have already run, and whose replies are no longer cached. */
-export const ALREADY_APPLIED_CODES: ReadonlySet<string> = new Set(['APPLIED', 'SEQOLD']);
+export { rangesIn, type SlotRange };
 
-export const PAUSE_MS = 50;
+const PAUSE_MS = 50;
 /** Retries stop if the cluster accepts nothing for this long. */
-export const RETRY_TIMEOUT_MS = 60_000;
+const RETRY_TIMEOUT_MS = 60_000;
 
-/** A slot range and the nodes of its shard, with the leader first. */
-export interface SlotRange {
-  readonly first: number;
-  readonly last: number;
-  readonly nodes: readonly Address[];
+interface LinkOptions extends Credentials {
+  /** Further nodes to try. */
+  readonly addresses?: readonly Address[];
 }
 
 export class ClusterLink {
   /** If set, the link reports here that the cluster has accepted nothing for long, and keeps retrying. */
   onOutage: ((message: string) => void) | null = null;
   readonly #credentials: Credentials;
+  readonly #frozen: FrozenNodes;
   /** Addresses of nodes, the next to try first. */
   #addresses: Address[];
-  #node: Connection | null = null;
+  /** By the name of their address. */
+  readonly #connections = new Map<string, Greeting>();
   #isClosed = false;
-  /** Null without a session. Not every server supports sessions. */
-  #session: { readonly id: string; next: number } | null = null;
   #shards: readonly Address[] = [];
   #last: Promise<void> = Promise.resolve();
 
-  private constructor(address: Address, credentials: Credentials) {
-    this.#addresses = [address];
-    this.#credentials = credentials;
+  private constructor(address: Address, options: LinkOptions) {
+    this.#addresses = distinct([address, ...(options.addresses ?? [])]);
+    this.#credentials = options;
+    this.#frozen = new FrozenNodes(options);
   }
 
-  static async to(address: Address, credentials: Credentials): Promise<ClusterLink> {
-    const link = new ClusterLink(address, credentials);
-    // Connect immediately, so that a wrong address or password is reported before anything is read.
-    link.#node = await link.direct().catch((error: unknown) => {
-      if (error instanceof ConnectionLost) throw new CommandError(`${error.message}; ${ADDRESS_REMEDY}`);
-      throw error;
+  /** Connects immediately, so that a wrong address or password is reported before anything is read. */
+  static async to(address: Address, options: LinkOptions): Promise<ClusterLink> {
+    const link = new ClusterLink(address, options);
+    await link.retry(async () => {
+      const errors: ConnectionLost[] = [];
+      while (errors.length < link.#addresses.length) {
+        try {
+          return await link.sendOnce(link.address, []);
+        } catch (error) {
+          if (!(error instanceof ConnectionLost)) throw error;
+          errors.push(error);
+        }
+      }
+      const reasons = errors.map(({ message }) => message).join('; ');
+      throw (
+        errors.find((error) => error instanceof NotAdmitted) ??
+        new CommandError(`${reasons}; ${ADDRESS_REMEDY}`)
+      );
     });
     return link;
   }
@@ -107,143 +100,109 @@ export class ClusterLink {
     return requests.length === 1 ? this.ask(requests) : executed(await this.ask(inTransaction(requests)));
   }
 
-  /** Opens a session, so that later commands run only once even if they are retried. */
-  async openSession(): Promise<void> {
-    const [id] = await this.ask([['KVORUM.SESSION', 'OPEN']]);
-    if (typeof id === 'number') this.#session = { id: String(id), next: 1 };
-  }
-
-  /**
-   * Runs commands in order, atomically. Returns the replies; null if the commands have already run and their
-   * replies are no longer cached.
-   */
-  async run(commands: readonly Command[]): Promise<readonly Reply[] | null> {
-    const requests = commands.length === 1 ? commands : inTransaction(commands);
-    const session = this.#session;
-    if (session === null) {
-      const replies = await this.ask(requests, false);
-      return commands.length === 1 ? replies : executed(replies);
-    }
-    for (;;) {
-      const resume = ['KVORUM.SESSION', 'RESUME', session.id, String(session.next)];
-      const replies = (await this.ask([resume, ...requests])).slice(1);
-      const last = replies.at(-1);
-      const gap = last instanceof ReplyError ? NEXT_IS.exec(last.text) : null;
-      if (gap !== null) {
-        // The previous request was not a write, so it did not consume a sequence number.
-        session.next = Number(gap[1]);
-        continue;
-      }
-      if (last instanceof ReplyError && ALREADY_APPLIED_CODES.has(last.code)) {
-        session.next++;
-        return null;
-      }
-      if (!(last instanceof ReplyError && last.code === 'EXECABORT')) session.next++;
-      return commands.length === 1 ? replies : executed(replies);
-    }
-  }
-
-  /** Rejects the requests that are left. `others`: the ids of other sessions to close. */
-  async close(others: readonly string[] = []): Promise<void> {
+  /** Rejects the requests that are left. */
+  async close(): Promise<void> {
     this.#isClosed = true;
-    for (const id of this.#session === null ? others : [this.#session.id, ...others])
-      await this.#node?.send(['KVORUM.SESSION', 'CLOSE', id], IDLE_TIMEOUT_MS).catch(() => {});
-    this.#node?.close();
+    for (const { node } of this.#connections.values()) node.close();
   }
 
   /**
-   * Sends a pipeline after the earlier ones, and retries until the cluster accepts it. `again`: whether to
-   * retry requests that may have run, which is safe if they change no data or belong to a session.
+   * Sends a pipeline after the earlier ones, and retries until the cluster accepts it. The requests must be
+   * safe to repeat.
    */
-  ask(requests: readonly Command[], again = true): Promise<readonly Reply[]> {
-    const replies = this.#last.then(() => this.#send(requests, again));
-    this.#last = replies.then(
+  ask(requests: readonly Command[]): Promise<readonly Reply[]> {
+    const attempt = async (): Promise<readonly Reply[]> => {
+      const replies = await this.sendOnce(this.address, requests);
+      const error = passingErrorIn(replies);
+      if (error === undefined) return replies;
+      this.leave(this.address, movedTo(error.text, this.address.host));
+      throw new TryAgain(error.text);
+    };
+    const result = this.#last.then(() => this.retry(attempt));
+    this.#last = result.then(
       () => {},
       () => {},
     );
-    return replies;
+    return result;
   }
 
-  async #send(requests: readonly Command[], again: boolean): Promise<readonly Reply[]> {
+  /**
+   * Repeats `attempt` while it rejects with {@link TryAgain} or {@link ConnectionLost}. `problem`: the start
+   * of the message if that lasts too long.
+   */
+  async retry<Result>(
+    attempt: (round: number) => Promise<Result>,
+    problem = 'the cluster has accepted no commands',
+  ): Promise<Result> {
     const deadline = performance.now() + RETRY_TIMEOUT_MS;
-    for (;;) {
-      let lastError: string;
-      let mayHaveRun: boolean;
+    for (let round = 0; ; round++) {
       try {
-        const replies = await pipeline(await this.#connection(), requests);
-        const retryable = errorsIn(replies).find(({ code }) => RETRYABLE_CODES.has(code) || code === UNKNOWN);
-        if (retryable === undefined) return replies;
-        [lastError, mayHaveRun] = [retryable.text, retryable.code === UNKNOWN];
-        this.#follow(retryable.text);
+        return await attempt(round);
       } catch (error) {
-        if (!(error instanceof ConnectionLost)) throw error;
-        [lastError, mayHaveRun] = [error.message, !error.unsent];
-        this.#disconnect();
+        if (!(error instanceof TryAgain || error instanceof ConnectionLost)) throw error;
+        if (performance.now() > deadline) {
+          const message = `${problem} for ${RETRY_TIMEOUT_MS / 1000} s; last error: ${error.message}`;
+          if (this.onOutage === null) throw new CommandError(message);
+          this.onOutage(message);
+        }
       }
-      if (mayHaveRun && !again)
-        throw new CommandError(`the last commands may or may not have been applied: ${lastError}`);
-      if (performance.now() > deadline) {
-        const message = `the cluster has accepted no commands for ${RETRY_TIMEOUT_MS / 1000} s; last error: ${lastError}`;
-        if (this.onOutage === null) throw new CommandError(message);
-        this.onOutage(message);
-      }
-      await sleep(PAUSE_MS);
+      // The first failure is usually a redirect.
+      if (round > 0) await sleep(PAUSE_MS);
     }
   }
 
-  /** Throws after {@link close}, because a new connection would keep the process from exiting. */
-  async #connection(): Promise<Connection> {
-    const node = this.#node ?? (this.#isClosed ? null : await this.direct());
-    if (node !== null && !this.#isClosed) return (this.#node = node);
-    node?.close();
-    throw new CommandError('the connection to the cluster is closed');
-  }
-
-  /** Disconnects. If the error is a redirect, the next attempt goes to the node that it names. */
-  #follow(text: string): void {
-    this.#disconnect();
-    const named = movedTo(text, this.address.host);
-    if (named !== null) this.#addresses = distinct([named, ...this.#addresses]);
-  }
-
-  /** Closes the connection. The next attempt goes to the next node. */
-  #disconnect(): void {
-    this.#node?.close();
-    this.#node = null;
-    const [first, ...others] = this.#addresses;
-    if (first !== undefined) this.#addresses = [...others, first];
-  }
-
-  /** Opens a separate connection, which does not follow redirects. */
-  async direct(address: Address = this.address): Promise<Connection> {
-    const node = await Connection.open(address);
+  /** Sends a pipeline to a node that has none in flight. Leaves the node if the connection is lost. */
+  async sendOnce(address: Address, requests: readonly Command[]): Promise<readonly Reply[]> {
     try {
-      await this.#handshake(node, address);
-      return node;
+      const { node, id } = await this.#connectionTo(address);
+      const unwatch = this.#frozen.watch(address, id, (leader) => {
+        node.close(`${node.name} does not respond`);
+        this.leave(address, leader);
+      });
+      return await pipeline(node, requests).finally(unwatch);
     } catch (error) {
-      node.close();
+      if (error instanceof ConnectionLost) this.leave(address, null);
       throw error;
     }
   }
 
-  /** Authenticates, and learns the addresses of the other nodes in case this one fails. */
-  async #handshake(node: Connection, address: Address): Promise<void> {
-    const { user, password } = this.#credentials;
-    const ask = (...request: string[]): Promise<readonly Reply[]> =>
-      pipeline(node, [request], CONNECT_MS_MAX);
-    const [login] = password === null ? [] : await ask('AUTH', utf8Of(user), utf8Of(password));
-    const [slots] = await ask('CLUSTER', 'SLOTS');
-    if (slots instanceof ReplyError && slots.text.startsWith('ERR unknown command'))
-      rejectSentinel(address, await ask('ROLE'));
-    if (login instanceof ReplyError) throw new CommandError(`${nameOf(address)} replied: ${login.text}`);
-    if (slots instanceof ReplyError && slots.code === 'NOAUTH')
-      throw new CommandError(`${nameOf(address)} replied: ${slots.text} Pass --password.`);
-    if (slots instanceof ReplyError && slots.text.startsWith(NEEDS_TLS))
-      throw new CommandError(`${nameOf(address)} replied: ${slots.text}`);
-    const firsts = rangesIn(slots, address.host).flatMap(({ nodes }) => nodes.slice(0, 1));
-    this.#shards = distinct(firsts);
-    const named = rangesIn(slots, '').flatMap(({ nodes }) => nodes.filter(({ host }) => host !== ''));
-    this.#addresses = distinct([...this.#addresses, ...named]);
+  /** Disconnects from a node. The link continues at `next`, or else tries the other nodes in turn. */
+  leave(address: Address, next: Address | null): void {
+    const name = nameOf(address);
+    this.#connections.get(name)?.node.close();
+    this.#connections.delete(name);
+    const inTurn = [...this.#addresses.filter((each) => nameOf(each) !== name), address];
+    const responsive = inTurn.filter((each) => !this.#frozen.has(each));
+    this.#addresses = distinct([...(next === null ? [] : [next]), ...responsive, ...inTurn]);
+  }
+
+  /** Opens a separate connection, which does not follow redirects. */
+  async direct(address: Address = this.address): Promise<Connection> {
+    return (await this.#connect(address)).node;
+  }
+
+  /** Throws after {@link close}, because a new connection would keep the process from exiting. */
+  async #connectionTo(address: Address): Promise<Greeting> {
+    const open =
+      this.#connections.get(nameOf(address)) ?? (this.#isClosed ? null : await this.#connect(address));
+    if (open === null || this.#isClosed) {
+      open?.node.close();
+      throw new CommandError('the connection to the cluster is closed');
+    }
+    this.#connections.set(nameOf(address), open);
+    return open;
+  }
+
+  /** Also learns the addresses of the other nodes, in case this one fails. */
+  async #connect(address: Address): Promise<Greeting> {
+    const stop = new AbortController();
+    const unwatch = this.#frozen.watch(address, null, () => stop.abort());
+    const greeting = await handshake(address, this.#credentials, stop.signal).finally(unwatch);
+    const { ranges } = greeting;
+    this.#frozen.learn(ranges);
+    this.#shards = leadersOf(ranges);
+    this.#addresses = distinct([...this.#addresses, ...ranges.flatMap(({ nodes }) => nodes)]);
+    return greeting;
   }
 }
 
@@ -259,22 +218,4 @@ export function executed(replies: readonly Reply[]): readonly Reply[] {
   const last = replies.at(-1);
   if (Array.isArray(last)) return last as readonly Reply[];
   return replies.slice(1, -1).map((reply) => (reply === 'QUEUED' ? (last ?? null) : reply));
-}
-
-function errorsIn(reply: Reply): ReplyError[] {
-  return reply instanceof ReplyError ? [reply] : itemsOf(reply).flatMap(errorsIn);
-}
-
-/** Parses a reply to CLUSTER SLOTS. An empty host stands for `defaultHost`. */
-export function rangesIn(slots: Reply | undefined, defaultHost: string): SlotRange[] {
-  return itemsOf(slots)
-    .map(itemsOf)
-    .map(([first, last, ...nodes]) => ({
-      first: Number(first),
-      last: Number(last),
-      nodes: nodes.map(itemsOf).map(([host, port]) => ({
-        host: typeof host === 'string' && host !== '' ? host : defaultHost,
-        port: Number(port),
-      })),
-    }));
 }

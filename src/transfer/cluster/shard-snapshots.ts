@@ -3,19 +3,17 @@
  * lists its slots. They are accepted only if they cover every slot exactly once, so a slot migration neither
  * loses nor duplicates keys.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { coverOf, EVERY_SLOT } from '../../backup/shard-part.ts';
 import type { Entry } from '../../formats/format.ts';
 import { CorruptFile, Input } from '../../formats/input.ts';
 import { readParts, readVersion } from '../../formats/rdb/parts.ts';
 import { type Address, ConnectionLost, nameOf } from '../../resp-client/address.ts';
 import { CommandError } from '../../common/command-error.ts';
-import { type ClusterLink, RETRYABLE_CODES } from './cluster-link.ts';
+import type { ClusterLink } from './cluster-link.ts';
+import { isPassing, TryAgain } from './passing-errors.ts';
 import { ReplyError, IDLE_TIMEOUT_MS, pipeline, plainOf } from '../../resp-client/replies.ts';
 import type { Connection } from '../../resp-client/connection.ts';
 
-const PAUSE_MS = 100;
-const RETRY_TIMEOUT_MS = 30_000;
 /** Bytes to read from one shard before switching to the next. A node disconnects a reader that stalls. */
 const TURN_BYTES = 256 * 1024;
 
@@ -51,8 +49,7 @@ export async function requestSnapshot(node: Connection): Promise<Snapshot | Repl
 
 /** `opened`: receives the connections, which the caller must close. */
 export async function snapshotsOfShards(link: ClusterLink, opened: Connection[]): Promise<Snapshot[]> {
-  const deadline = performance.now() + RETRY_TIMEOUT_MS;
-  for (let attempt = 0; ; attempt++) {
+  return link.retry(async (attempt) => {
     const ranges = await link.slots();
     if (ranges instanceof ReplyError) throw new CommandError(`${ranges.text}; ${NEEDS_PERMISSIONS}`);
     const shards = new Map(ranges.map(({ nodes }) => [nodes.map(nameOf).join(), nodes]));
@@ -63,15 +60,10 @@ export async function snapshotsOfShards(link: ClusterLink, opened: Connection[])
     const { missing, overlaps } = coverOf(snapshots.map(({ slots }) => slots));
     if (missing === '' && !overlaps) return snapshots;
     for (const node of opened.splice(0)) node.close();
-    if (performance.now() > deadline) {
-      const what = overlaps ? 'two shards sent the same slots' : `no shard sent the slots ${missing}`;
-      const problems = results.filter((result) => typeof result === 'string');
-      throw new CommandError(
-        `${[`for ${RETRY_TIMEOUT_MS / 1000} s ${what}`, ...problems].join('; ')}; see kvorum shard status; nothing was exported`,
-      );
-    }
-    await sleep(PAUSE_MS);
-  }
+    const what = overlaps ? 'two shards sent the same slots' : `no shard sent the slots ${missing}`;
+    const problems = results.filter((result) => typeof result === 'string');
+    throw new TryAgain([what, ...problems, 'see kvorum shard status; nothing was exported'].join('; '));
+  }, 'the snapshots of the shards have not fit together');
 }
 
 /** Resolves to an error message if another attempt may succeed. */
@@ -86,7 +78,7 @@ async function snapshotAt(
     const snapshot = await requestSnapshot(node);
     if (!(snapshot instanceof ReplyError)) return snapshot;
     const message = `${nameOf(address)} replied: ${snapshot.text}`;
-    if (RETRYABLE_CODES.has(snapshot.code)) return message;
+    if (isPassing(snapshot)) return message;
     throw new CommandError(`${message}; ${NEEDS_PERMISSIONS}`);
   } catch (error) {
     if (error instanceof ConnectionLost || error instanceof CorruptFile) return error.message;

@@ -16,6 +16,7 @@ import {
   snapshotsOfShards,
   requestSnapshot,
 } from '../cluster/shard-snapshots.ts';
+import { layoutOf } from '../cluster/slot-map.ts';
 import type { Connection } from '../../resp-client/connection.ts';
 
 /** Number of databases to try if INFO does not list them: the most that kvorum supports. */
@@ -58,7 +59,7 @@ export async function serverOrigin(link: ClusterLink, opened: Connection[], note
   const databases = await selectableDatabases(ask, isKvorum ? null : await listedDatabases(ask), note);
   const places = await placesOf((requests) => link.read(requests), databases);
   if (!isKvorum) return scanned(ask, places, 'the server was scanned');
-  const node = await link.direct();
+  const node = await link.retry(() => link.direct());
   opened.push(node);
   const snapshot = await requestSnapshot(node);
   if (snapshot instanceof ReplyError) {
@@ -111,16 +112,13 @@ async function mayHaveShards(link: ClusterLink): Promise<boolean> {
 async function redisClusterOrigin(link: ClusterLink, opened: Connection[], note: Note): Promise<Origin> {
   const ask: Read = (requests) => link.ask(requests);
   const owners = async (): Promise<string> => {
-    const [slots] = await ask([['CLUSTER', 'SLOTS']]);
-    return itemsOf(slots)
-      .map((range) => JSON.stringify(itemsOf(range).slice(0, 3)))
-      .sort()
-      .join();
+    const ranges = await link.slots();
+    return ranges instanceof ReplyError ? '' : layoutOf(ranges);
   };
   const before = await owners();
   const places: ShardDatabase[] = [];
   for (const address of link.shards) {
-    const node = await link.direct(address);
+    const node = await link.retry(() => link.direct(address));
     opened.push(node);
     const read: Read = (requests) => pipeline(node, requests);
     places.push(...(await placesOf(read, await selectableDatabases(read, await listedDatabases(read), note))));

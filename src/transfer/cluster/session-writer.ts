@@ -1,11 +1,11 @@
 /**
- * Runs the commands of an import on a cluster that requires all keys of a request to be in one slot.
+ * Runs the commands of an import exactly once, with a session (docs/guides/sessions.md).
  *
- * The commands of a batch are grouped by slot. Each group is one write with one sequence number of a session,
- * and is retried with that number until a shard has replied. Groups share no keys, so their order does not
- * matter. A command without keys waits for all commands before it, and runs alone.
+ * A group of commands is one write with one sequence number, and is retried with that number until a shard
+ * has replied. A batch is one group, unless the cluster requires all keys of a request to be in one slot.
+ * Then it is grouped by slot. Such groups share no keys, so their order does not matter. A command without
+ * keys waits for all commands before it, and runs alone.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from '../../formats/commands.ts';
 import { described } from '../../formats/replay/checks.ts';
 import { runsAnywhere } from '../../formats/replay/databases.ts';
@@ -19,26 +19,22 @@ import {
 } from '../../formats/replay/slots.ts';
 import { type Address, ConnectionLost, nameOf, movedTo } from '../../resp-client/address.ts';
 import { CommandError } from '../../common/command-error.ts';
-import {
-  type ClusterLink,
-  executed,
-  inTransaction,
-  RETRY_TIMEOUT_MS,
-  PAUSE_MS,
-  RETRYABLE_CODES,
-  ALREADY_APPLIED_CODES,
-  type SlotRange,
-  UNKNOWN,
-} from './cluster-link.ts';
-import { type Reply, ReplyError, pipeline, accepted } from '../../resp-client/replies.ts';
+import { type ClusterLink, executed, inTransaction } from './cluster-link.ts';
+import { passingErrorIn, TryAgain, UNKNOWN } from './passing-errors.ts';
+import { ownerOf, type SlotRange } from './slot-map.ts';
+import { type Reply, ReplyError, accepted } from '../../resp-client/replies.ts';
 import type { ImportTarget } from './target.ts';
-import type { Connection } from '../../resp-client/connection.ts';
 
 /** Limit of writes in flight: a shard remembers the last 128 sequence numbers of a session. */
 const WINDOW = 128;
+/** Error codes of commands that have already run, and whose replies are no longer cached. */
+const ALREADY_APPLIED_CODES: ReadonlySet<string> = new Set(['APPLIED', 'SEQOLD']);
+/** A shard has missed the opening of the session, or the only shard waits for a number that no write has. */
+const STUCK_CODES: ReadonlySet<string> = new Set(['NOSESSION', 'SEQGAP']);
 
 interface Group {
-  readonly slot: number;
+  /** Null for a whole batch. */
+  readonly slot: number | null;
   readonly commands: Command[];
   /** For each command, its index in the batch; null for a SELECT. */
   readonly places: (number | null)[];
@@ -53,33 +49,52 @@ interface Group {
   replies: readonly Reply[] | null;
 }
 
-export class SlotWriter implements ImportTarget {
+export class SessionWriter implements ImportTarget {
   readonly #link: ClusterLink;
-  /** Connections by address. The empty string stands for the node that `#link` uses. */
-  readonly #nodes = new Map<string, Connection>();
+  readonly #bySlot: boolean;
   /**
    * The slot map. Empty until the first redirect, because nodes behind a proxy may be unreachable at their
    * own addresses.
    */
   #ranges: readonly SlotRange[] = [];
-  /** Ids of all opened sessions. The last one is in use. */
+  /** Ids of all opened sessions. The last one is in use. Empty for a server without sessions. */
   readonly #sessions: string[] = [];
   #next = 1;
   /** Whether a connection may have selected a database other than 0. */
   #hasSelected = false;
 
-  constructor(link: ClusterLink) {
+  private constructor(link: ClusterLink, bySlot: boolean) {
     this.#link = link;
+    this.#bySlot = bySlot;
   }
 
-  async run(commands: readonly Command[]): Promise<readonly Reply[]> {
+  /** Takes over the link. `bySlot`: whether the cluster rejects requests with keys in several slots. */
+  static async open(link: ClusterLink, bySlot: boolean): Promise<SessionWriter> {
+    const writer = new SessionWriter(link, bySlot);
+    try {
+      await writer.#openSession(bySlot);
+      return writer;
+    } catch (error) {
+      await link.close();
+      throw error;
+    }
+  }
+
+  async run(commands: readonly Command[]): Promise<readonly Reply[] | null> {
+    if (this.#bySlot) return this.#runBySlot(commands);
+    const group = { ...newGroup(null), commands: [...commands] };
+    await this.#complete([group]);
+    return group.replies?.length === 0 ? null : group.replies;
+  }
+
+  async #runBySlot(commands: readonly Command[]): Promise<readonly Reply[]> {
     const replies: Reply[] = commands.map(() => null);
     const groups = new Map<number, Group>();
     const flush = async (): Promise<void> => {
       // Adjacent slots usually belong to the same shard, which then gets consecutive sequence numbers.
-      const all = [...groups.values()].sort((one, other) => one.slot - other.slot);
+      const all = [...groups].sort(([one], [other]) => one - other).map(([, group]) => group);
       groups.clear();
-      for (let at = 0; at < all.length; at += WINDOW) await this.#sendWithRetries(all.slice(at, at + WINDOW));
+      for (let at = 0; at < all.length; at += WINDOW) await this.#complete(all.slice(at, at + WINDOW));
       for (const group of all)
         for (const [at, place] of group.places.entries()) {
           const reply = group.replies?.[at] ?? null;
@@ -116,8 +131,9 @@ export class SlotWriter implements ImportTarget {
   }
 
   async close(): Promise<void> {
-    for (const node of this.#nodes.values()) node.close();
-    await this.#link.close(this.#sessions);
+    const requests = this.#sessions.map((id) => ['KVORUM.SESSION', 'CLOSE', id]);
+    await this.#link.sendOnce(this.#link.address, requests).catch(() => {});
+    await this.#link.close();
   }
 
   /**
@@ -130,77 +146,65 @@ export class SlotWriter implements ImportTarget {
       throw new CommandError(`the target has several shards now, and ${described(args)} ${objection}`);
   }
 
-  async #sendWithRetries(window: readonly Group[]): Promise<void> {
-    const deadline = performance.now() + RETRY_TIMEOUT_MS;
-    if (this.#sessions.length === 0) await this.#openSession();
-    for (let open = window, round = 0; ; round++) {
+  /** Resolves when all groups have their replies. */
+  async #complete(window: readonly Group[]): Promise<void> {
+    let open = window;
+    await this.#link.retry(async () => {
+      const session = this.#sessions.at(-1);
       for (const group of open)
-        if (group.name === null && group.commands.some((args) => args[0] !== 'SELECT' && mayWrite(args)))
-          group.name = { session: this.#sessions.at(-1) ?? '', number: this.#next++ };
-      const byNode = Map.groupBy(open, (group) => {
-        const address = this.#addressOf(group);
-        return address === undefined ? '' : nameOf(address);
-      });
-      await Promise.all([...byNode].map(([name, groups]) => this.#send(name, groups)));
+        if (session !== undefined && group.commands.some((args) => args[0] !== 'SELECT' && mayWrite(args)))
+          group.name ??= { session, number: this.#next++ };
+      const byNode = Map.groupBy(open, (group) => nameOf(this.#addressOf(group)));
+      await Promise.all([...byNode.values()].map((groups) => this.#send(groups)));
       const sent = open.length;
       open = open.filter(({ replies }) => replies === null);
       if (open.length === 0) return;
-      if (performance.now() > deadline)
-        throw new CommandError(
-          `the cluster has not completed a batch in ${RETRY_TIMEOUT_MS / 1000} s, and a part of that batch may have been applied; last error: ${open[0]?.lastError?.text}`,
-        );
-      if (round > 0) await sleep(PAUSE_MS);
-      await this.#prepareRetry(open, open.length < sent);
-    }
+      if (session === undefined) requireNotRun(open);
+      if (this.#bySlot) await this.#updateRanges(open);
+      await this.#replaceStuckSession(open, open.length < sent);
+      throw new TryAgain(open[0]?.lastError?.text);
+    }, 'a batch, which may have been applied in whole or in part, has not completed');
   }
 
-  #addressOf({ slot, movedTo }: Group): Address | undefined {
-    return movedTo ?? this.#ranges.find(({ first, last }) => first <= slot && slot <= last)?.nodes[0];
+  #addressOf({ slot, movedTo }: Group): Address {
+    return (slot === null ? null : (movedTo ?? ownerOf(this.#ranges, slot))) ?? this.#link.address;
   }
 
-  /** Prepares the retry of the groups that have no reply yet. */
-  async #prepareRetry(open: readonly Group[], hasAdvanced: boolean): Promise<void> {
-    // Also makes the link disconnect from a node that has failed.
+  async #updateRanges(open: readonly Group[]): Promise<void> {
     const ranges = await this.#link.slots();
     const isRedirected = this.#ranges.length > 0 || open.some((group) => group.movedTo !== null);
     if (isRedirected && !(ranges instanceof ReplyError)) this.#ranges = ranges;
-    // A group is stuck if its shard has missed the opening of the session (NOSESSION), or if the only shard
-    // waits for a sequence number that no write has (SEQGAP).
-    const isStuck = ({ lastError }: Group): boolean =>
-      lastError?.code === 'NOSESSION' || lastError?.code === 'SEQGAP';
+  }
+
+  async #replaceStuckSession(open: readonly Group[], hasAdvanced: boolean): Promise<void> {
     // Keep the session if any write succeeded in this round. That write may have closed the sequence gap, so
     // an earlier attempt of the next write could still run.
-    if (hasAdvanced || !open.every(isStuck)) return;
-    const unknown = open.find(({ lastError, mayHaveRun }) => mayHaveRun && lastError?.code === 'NOSESSION');
-    if (unknown !== undefined)
-      throw new CommandError(
-        `the last commands may or may not have been applied: ${unknown.lastError?.text}`,
-      );
-    await this.#openSession();
+    if (hasAdvanced || !open.every(({ lastError }) => STUCK_CODES.has(lastError?.code ?? ''))) return;
+    requireNotRun(open.filter(({ lastError }) => lastError?.code === 'NOSESSION'));
+    await this.#openSession(true);
     for (const group of open) [group.name, group.mayHaveRun] = [null, false];
   }
 
-  async #openSession(): Promise<void> {
+  async #openSession(isRequired: boolean): Promise<void> {
     const [id] = await this.#link.ask([['KVORUM.SESSION', 'OPEN']]);
+    if (typeof id !== 'number' && !isRequired) return;
     this.#sessions.push(`${Number(accepted('KVORUM.SESSION OPEN', id))}`);
     this.#next = 1;
   }
 
-  async #send(name: string, groups: readonly Group[]): Promise<void> {
-    const address = groups[0] && this.#addressOf(groups[0]);
+  async #send(groups: readonly Group[]): Promise<void> {
+    const address = this.#addressOf(groups[0] as Group);
     const requests = groups.map((group, at) => [...resumeOf(group, groups[at - 1]), ...requestsOf(group)]);
     try {
-      const node = this.#nodes.get(name) ?? (await this.#link.direct(address));
-      this.#nodes.set(name, node);
-      const replies = await pipeline(node, requests.flat());
+      const replies = await this.#link.sendOnce(address, requests.flat());
       let at = 0;
       for (const [index, group] of groups.entries()) {
         at += requests[index]?.length ?? 0;
-        settle(group, replies.slice(at - requestsOf(group).length, at), address ?? this.#link.address);
+        settle(group, replies.slice(at - requestsOf(group).length, at), address);
+        if (group.slot === null && passingErrorIn(group.lastError)) this.#link.leave(address, group.movedTo);
       }
     } catch (error) {
       if (!(error instanceof ConnectionLost)) throw error;
-      this.#nodes.delete(name);
       for (const group of groups) {
         group.mayHaveRun ||= !error.unsent;
         group.movedTo = null;
@@ -210,18 +214,27 @@ export class SlotWriter implements ImportTarget {
   }
 }
 
-function newGroup(slot: number): Group {
+/** Throws if a retry could run a group twice, now that no session remembers it. */
+function requireNotRun(groups: readonly Group[]): void {
+  const unknown = groups.find(({ mayHaveRun }) => mayHaveRun);
+  if (unknown !== undefined)
+    throw new CommandError(`the last commands may or may not have been applied: ${unknown.lastError?.text}`);
+}
+
+function newGroup(slot: number | null): Group {
   const unsent = { name: null, mayHaveRun: false, movedTo: null, lastError: null, replies: null };
   return { slot, commands: [], places: [], database: null, ...unsent };
 }
 
 /** Whether the commands need no transaction around them. */
-function isBare([first = [], ...others]: readonly Command[]): boolean {
-  return others.length === 0 && (isNumbered(first) || runsAnywhere(first) || isCommon(first));
+function isBare({ slot, commands: [first = [], ...others] }: Group): boolean {
+  return (
+    others.length === 0 && (slot === null || isNumbered(first) || runsAnywhere(first) || isCommon(first))
+  );
 }
 
-function requestsOf({ commands }: Group): readonly Command[] {
-  return isBare(commands) ? commands : inTransaction(commands);
+function requestsOf(group: Group): readonly Command[] {
+  return isBare(group) ? group.commands : inTransaction(group.commands);
 }
 
 /**
@@ -238,13 +251,11 @@ function resumeOf({ name }: Group, before: Group | undefined): readonly Command[
 /** Records the replies to one attempt. */
 function settle(group: Group, replies: readonly Reply[], asked: Address): void {
   const errors = replies.filter((reply) => reply instanceof ReplyError);
-  const lastError = errors.find(
-    ({ code }) => RETRYABLE_CODES.has(code) || [UNKNOWN, 'NOSESSION', 'SEQGAP'].includes(code),
-  );
+  const lastError = passingErrorIn(replies) ?? errors.find(({ code }) => STUCK_CODES.has(code));
   group.lastError = lastError ?? null;
   group.mayHaveRun ||= lastError?.code === UNKNOWN;
   group.movedTo = movedTo(lastError?.text ?? '', asked.host);
   if (lastError !== undefined) return;
   if (errors.some(({ code }) => ALREADY_APPLIED_CODES.has(code))) group.replies = [];
-  else group.replies = isBare(group.commands) ? replies : executed(replies);
+  else group.replies = isBare(group) ? replies : executed(replies);
 }

@@ -1,0 +1,68 @@
+/** Connects to one node, logs in, and asks for its place in the cluster. */
+import { CommandError } from '../../common/command-error.ts';
+import { utf8Of } from '../../formats/text.ts';
+import {
+  type Address,
+  CONNECT_MS_MAX,
+  ConnectionLost,
+  type Credentials,
+  NEEDS_TLS,
+} from '../../resp-client/address.ts';
+import { Connection } from '../../resp-client/connection.ts';
+import { pipeline, type Reply, ReplyError } from '../../resp-client/replies.ts';
+import { rejectSentinel } from '../../resp-client/sentinel-port.ts';
+import { isClientLimit, isPassing } from './passing-errors.ts';
+import { type Member, rangesIn, type SlotRange } from './slot-map.ts';
+
+export interface Greeting {
+  readonly node: Connection;
+  /** Null if the server is not a cluster, or does not tell this user. */
+  readonly id: string | null;
+  readonly ranges: readonly SlotRange<Member>[];
+}
+
+/** The node runs, but admits no client at the moment. */
+export class NotAdmitted extends ConnectionLost {
+  constructor({ name }: Connection, { text }: ReplyError) {
+    super(`${name} replied: ${text}`, true);
+  }
+}
+
+/** `signal` closes the connection at any time. */
+export async function handshake(
+  address: Address,
+  credentials: Credentials,
+  signal?: AbortSignal,
+): Promise<Greeting> {
+  const node = await Connection.open(address, signal);
+  try {
+    const { user, password } = credentials;
+    const login = password === null ? null : await ask(node, 'AUTH', utf8Of(user), utf8Of(password));
+    if (login instanceof ReplyError && isPassing(login)) throw new NotAdmitted(node, login);
+    const slots = await ask(node, 'CLUSTER', 'SLOTS');
+    if (isUnknownCommand(slots)) rejectSentinel(address, [await ask(node, 'ROLE')]);
+    if (login instanceof ReplyError) throw new CommandError(`${node.name} replied: ${login.text}`);
+    if (slots instanceof ReplyError && slots.code === 'NOAUTH')
+      throw new CommandError(`${node.name} replied: ${slots.text} Pass --password.`);
+    const ranges = rangesIn(slots, address.host);
+    const id = ranges.some(({ nodes }) => nodes.length > 1) ? await ask(node, 'CLUSTER', 'MYID') : null;
+    return { node, id: typeof id === 'string' ? id : null, ranges };
+  } catch (error) {
+    node.close();
+    // None of the caller's requests has been sent.
+    throw error instanceof ConnectionLost && !error.unsent ? new ConnectionLost(error.message, true) : error;
+  }
+}
+
+/** Throws the errors that a server sends before it disconnects. */
+async function ask(node: Connection, ...request: string[]): Promise<Reply> {
+  const [reply = null] = await pipeline(node, [request], CONNECT_MS_MAX);
+  if (!(reply instanceof ReplyError)) return reply;
+  if (isClientLimit(reply)) throw new NotAdmitted(node, reply);
+  if (reply.text.startsWith(NEEDS_TLS)) throw new CommandError(`${node.name} replied: ${reply.text}`);
+  return reply;
+}
+
+function isUnknownCommand(reply: Reply): boolean {
+  return reply instanceof ReplyError && reply.text.startsWith('ERR unknown command');
+}
