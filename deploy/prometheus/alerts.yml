@@ -151,9 +151,18 @@ groups:
           summary: 'A transaction across shards stays open in {{ $labels.cluster }}, so requests for its slots fail.'
           description: Run kvorum status, which names the coordinator shard; start that shard, or repair the network to it.
 
+      - alert: KvorumLiveTransfer
+        expr: max by (cluster) (kvorum_alarm{alarm="live-transfer"}) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A live import or export of {{ $labels.cluster }} has stopped or is far behind, or the data has moved to Redis.'
+          description: Run kvorum status, which shows the cause and the command that continues or ends the transfer.
+
       - alert: KvorumAlarm
         # Every alarm that the rules above do not cover.
-        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|backup-overdue|transaction-open"} == 1
+        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|backup-overdue|transaction-open|live-transfer"} == 1
         for: 2m
         labels:
           severity: '{{ if eq $labels.level "error" }}critical{{ else }}warning{{ end }}'

@@ -69,9 +69,17 @@ async function textOf({ shards, summary, problems }: ClusterReport): Promise<str
   const parts = [
     ...(summary === null ? [] : (await import('./shard/summary-text.ts')).summaryParts(summary)),
     [table(shards)],
+    shards.flatMap(({ nodes }) => nodes.flatMap(healthyTransferOf)),
     alarms.map((alarm) => `${placeOf(alarm)}: ${alarm.level}: ${alarm.message}. What to do: ${alarm.remedy}`),
   ];
   return parts.flatMap((lines) => (lines.length === 0 ? [] : lines.join('\n'))).join('\n\n');
+}
+
+/** Any other transfer is shown as an alarm, as are all transfers of an older release. */
+function healthyTransferOf(report: NodeReport): string[] {
+  if (!report.reachable) return [];
+  const { role, transfer } = report.status;
+  return role === 'leader' && transfer?.problem === null ? [transfer.summary] : [];
 }
 
 export function healthOf(report: NodeReport): keyof typeof HEALTH {

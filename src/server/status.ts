@@ -130,6 +130,10 @@ export interface TransferStatus {
   readonly behindMs: number | null;
   /** Ms since the process that copies the data has last reported. */
   readonly silentMs: number;
+  /** Why the transfer needs an operator; null if it is healthy. */
+  readonly problem: 'moved' | 'diverged' | 'cutover' | 'silent' | 'stalled' | 'behind' | null;
+  /** The progress or the problem, as a sentence. */
+  readonly summary: string;
 }
 
 export interface TlsStatus {

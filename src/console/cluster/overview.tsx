@@ -19,6 +19,7 @@ export function OverviewPage({ session }: { session: Session }): VNode {
   const [tone, verdict] = error === undefined ? verdictOf(data, alarms) : ['error', 'Out of date'];
   const reportOf = (wanted: string | null) => members.find(({ id }) => id === wanted)?.report;
   const { keys = 0, usage } = (reportOf(leader)?.usage ? reportOf(leader) : reportOf(session.node)) ?? {};
+  const transfer = reportOf(leader)?.transfer;
   const usages = members.flatMap(({ report }) => report?.usage ?? []);
   const latest = usages.flatMap(({ samples }) => samples.slice(-1));
   return (
@@ -62,6 +63,11 @@ export function OverviewPage({ session }: { session: Session }): VNode {
           )}
         </dl>
       </section>
+      {transfer?.problem === null && (
+        <p class="notice">
+          <strong>Live transfer</strong>: {transfer.summary}
+        </p>
+      )}
       {alarms.map(({ level, name, nodes, message, remedy }) => (
         <p class={`notice ${level}`}>
           <strong>{name}</strong> on {nodes.join(', ')}: {message}

@@ -96,6 +96,7 @@ export interface NodeReport {
   /** The fields below may be missing for a member of an older release. */
   readonly clockOffsetMs?: number;
   readonly alarms?: readonly AlarmView[];
+  readonly transfer?: { readonly problem?: string | null; readonly summary?: string };
   readonly usage?: Usage;
 }
 

@@ -14,7 +14,7 @@ import type { Members } from '../health/members.ts';
 import type { DownShard } from '../health/other-shards.ts';
 import type { PreferredLeader } from '../health/preferred-leader.ts';
 import { differenceBetween, needsGivenPassword, type NodeSettings } from '../health/shared-settings.ts';
-import { transferStatusOf } from '../health/transfer.ts';
+import { TransferHealth } from '../health/transfer.ts';
 import type { ClusterVersion } from '../health/upgrade.ts';
 import type { Alarm, MemberStatus, NodeAddress, NodeStatus, Replication, Stuck } from '../status.ts';
 import { type ApplyLag, freshnessOf } from './apply-lag.ts';
@@ -69,6 +69,7 @@ export class StatusView {
   readonly entryAges: EntryAges = new EntryAges();
   readonly #sources: StatusSources;
   readonly #alarmLog: AlarmLog;
+  readonly #transferHealth = new TransferHealth();
   /** The responsive members, and since when each has been responsive. */
   readonly #responsiveSince = new Map<NodeId, number>();
   /** The other shards that are unavailable, and since when. */
@@ -238,7 +239,9 @@ export class StatusView {
     const databases = databasesOf(store);
     const stuck = this.#sources.stuck();
     const preferredLeader = this.#sources.preferredLeader.status;
-    const transfer = transferStatusOf(store.shard.transfer, Math.max(store.time, options.clock.wall()));
+    const keys = databases.reduce((sum, database) => sum + database.keys, 0);
+    const now = Math.max(store.time, options.clock.wall());
+    const transfer = this.#transferHealth.status(store.shard.transfer, { keys, bytes: store.bytes }, now);
     return {
       id,
       clusterId,
@@ -255,7 +258,7 @@ export class StatusView {
       appliedIndex,
       snapshotIndex: log.snapshot?.index ?? 0,
       members,
-      keys: databases.reduce((sum, { keys }) => sum + keys, 0),
+      keys,
       keysWithExpiry: databases.reduce((sum, { keysWithExpiry }) => sum + keysWithExpiry, 0),
       databases,
       fsync,

@@ -9,7 +9,7 @@ import type { Cause } from '../../transport/identity.ts';
 import { describeCrash } from '../../wal/crash-marker.ts';
 import type { Alarm, MemberStatus, NodeStatus, Stuck } from '../status.ts';
 import type { DownShard } from './other-shards.ts';
-import { describeTransfer, transferRemedy } from './transfer.ts';
+import { transferRemedy } from './transfer.ts';
 import { describeUpgrade } from './upgrade.ts';
 import { VERSION } from '../version.ts';
 
@@ -411,8 +411,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'live-transfer',
     level: 'warning',
-    message: ({ status: { transfer, role, keys } }) =>
-      transfer === undefined || role !== 'leader' ? null : describeTransfer(transfer, keys),
+    message: ({ status: { transfer, role } }) =>
+      transfer?.problem && role === 'leader' ? transfer.summary : null,
     remedy: ({ status: { transfer } }) => (transfer === undefined ? '' : transferRemedy(transfer)),
   },
   {

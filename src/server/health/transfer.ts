@@ -3,40 +3,76 @@ import type { Transfer } from '../../store/shard/transfer.ts';
 import type { TransferStatus } from '../status.ts';
 
 /** A running copier reports several times per second, and an election takes less than this. */
-const STOPPED_MS = 10_000;
+const SILENT_MS_MAX = 10_000;
+const BEHIND_MS_MAX = 60_000;
+const CUTOVER_MS_MAX = 120_000;
+/** A large Redis needs minutes to save its snapshot, and may send nothing until then. */
+const STALLED_MS_MAX = 300_000;
+/** The position in which a copier records why it can't continue. */
+const DIVERGED = 'diverged';
 
-export function transferStatusOf({ state, isReadOnly }: Transfer, now: number): TransferStatus | null {
-  if (state === null || (state.isFinished && !isReadOnly)) return null;
-  const { direction, peer, behindMs, cutover, isFinished } = state;
-  if (isFinished) return { direction, peer, phase: 'finished', behindMs: 0, silentMs: 0 };
-  const silentMs = Math.max(0, now - state.reportedAt);
-  if (behindMs === null) return { direction, peer, phase: 'copying', behindMs, silentMs };
-  const phase = cutover === '' ? 'following' : 'cutover';
-  return { direction, peer, phase, behindMs: behindMs + silentMs, silentMs };
+type Problem = NonNullable<TransferStatus['problem']>;
+
+export class TransferHealth {
+  /** The size of the data during the full copy of an import, and since when it has had that size. */
+  #copied: { readonly bytes: number; readonly since: number } | null = null;
+
+  /** Must be called regularly, to notice a full copy that has stalled. `now`: ms since 1970. */
+  status(
+    { state, isReadOnly }: Transfer,
+    data: { readonly keys: number; readonly bytes: number },
+    now: number,
+  ): TransferStatus | null {
+    if (state?.direction !== 'import' || state.behindMs !== null) this.#copied = null;
+    else if (this.#copied?.bytes !== data.bytes) this.#copied = { bytes: data.bytes, since: now };
+    if (state === null || (state.isFinished && !isReadOnly)) return null;
+    const { direction, peer, cutover } = state;
+    if (state.isFinished) {
+      const summary = `the data has moved to Redis at ${peer}, and the cluster is read-only`;
+      return { direction, peer, phase: 'finished', behindMs: 0, silentMs: 0, problem: 'moved', summary };
+    }
+    const silentMs = Math.max(0, now - state.reportedAt);
+    const behindMs = state.behindMs === null ? null : state.behindMs + silentMs;
+    const phase = behindMs === null ? 'copying' : cutover === '' ? 'following' : 'cutover';
+    const what = direction === 'import' ? `the import from ${peer}` : `the export to ${peer}`;
+    const report = (problem: Problem | null, text: string): TransferStatus => {
+      const summary = `${what} ${text}${isReadOnly ? ', and the cluster is read-only' : ''}`;
+      return { direction, peer, phase, behindMs, silentMs, problem, summary };
+    };
+    const reason = new Map(state.positions).get(DIVERGED) ?? '';
+    const cutoverMs = cutover === '' ? 0 : now - state.cutoverAt;
+    const stalledMs = now - (this.#copied?.since ?? now);
+    if (reason !== '') return report('diverged', `can't continue (${reason})`);
+    if (cutoverMs > CUTOVER_MS_MAX)
+      return report('cutover', `has been in its cutover for ${seconds(cutoverMs)}`);
+    if (silentMs > SILENT_MS_MAX) return report('silent', `has made no progress for ${seconds(silentMs)}`);
+    if (stalledMs > STALLED_MS_MAX) return report('stalled', `has copied nothing for ${seconds(stalledMs)}`);
+    if (behindMs === null)
+      return report(null, `is copying all keys${direction === 'import' ? ` (${data.keys} so far)` : ''}`);
+    return report(behindMs > BEHIND_MS_MAX ? 'behind' : null, `is ${seconds(behindMs, 1)} behind`);
+  }
 }
 
-export function describeTransfer(status: TransferStatus, keys: number): string {
-  const { direction, peer, phase, behindMs, silentMs } = status;
-  if (phase === 'finished') return `the data has moved to Redis at ${peer}, and the cluster is read-only`;
-  const what = direction === 'import' ? `the import from ${peer}` : `the export to ${peer}`;
-  const progress =
-    silentMs > STOPPED_MS
-      ? `has made no progress for ${Math.round(silentMs / 1000)} s`
-      : behindMs === null
-        ? `is copying all keys${direction === 'import' ? ` (${keys} so far)` : ''}`
-        : `is ${(behindMs / 1000).toFixed(1)} s behind`;
-  const isReadOnly = direction === 'import' || phase === 'cutover';
-  return `${what} ${progress}${isReadOnly ? ', and the cluster is read-only' : ''}`;
-}
-
-export function transferRemedy({ direction, peer, phase, silentMs }: TransferStatus): string {
-  if (phase === 'finished') return 'shut the cluster down, or make it writable with kvorum export --abandon';
+export function transferRemedy({ direction, peer, problem }: TransferStatus): string {
   const command = `kvorum ${direction} redis://${peer}`;
-  const next =
-    silentMs > STOPPED_MS
-      ? `run ${command} --follow again`
-      : phase === 'copying'
-        ? 'wait'
-        : `run ${command} --cutover when you are ready`;
-  return `${next}, or end it with kvorum ${direction} --abandon (docs/operations/migrate.md)`;
+  const orEnd = `or end it with kvorum ${direction} --abandon (docs/operations/migrate.md)`;
+  switch (problem) {
+    case null:
+      return '';
+    case 'moved':
+      return 'shut the cluster down, or make it writable with kvorum export --abandon';
+    case 'diverged':
+      return `replace the data of ${direction === 'import' ? 'the cluster' : 'Redis'} with ${command} --follow --replace, ${orEnd}`;
+    case 'cutover':
+      return `run ${command} --cutover again, or go back with ${command} --undo (docs/operations/migrate.md)`;
+    case 'silent':
+      return `run ${command} --follow again, ${orEnd}`;
+    case 'stalled':
+    case 'behind':
+      return `check the output of kvorum ${direction} --follow, that it reaches Redis, and the load of both sides; ${orEnd}`;
+  }
+}
+
+function seconds(ms: number, digits = 0): string {
+  return `${(ms / 1000).toFixed(digits)} s`;
 }
