@@ -14,6 +14,10 @@ export interface Address {
 export interface Credentials {
   readonly user: string;
   readonly password: string | null;
+  /** Where the password came from, for the error of a failed login. */
+  readonly source?: string;
+  /** What to use instead if the server is not a kvorum node. */
+  readonly forRedis?: Credentials | undefined;
 }
 
 /**

@@ -11,6 +11,8 @@ import type { TargetFlags } from './options.ts';
 import type { ClusterUrl } from './urls.ts';
 import type { Credentials } from '../../resp-client/address.ts';
 
+const REDIS_VARIABLE = 'REDISCLI_AUTH';
+
 /** A flag overrides the URL, which overrides a variable. */
 export class Login implements Credentials {
   readonly user: string;
@@ -27,6 +29,24 @@ export class Login implements Credentials {
 
   get password(): string | null {
     return (this.#password ??= this.#readPassword());
+  }
+
+  get source(): string {
+    const variable = variableOf(SETTINGS.password);
+    const isInFile = !process.env[variable] && Boolean(process.env[`${variable}_FILE`]);
+    return this.#explicitSource ?? (isInFile ? `${variable}_FILE` : variable);
+  }
+
+  get forRedis(): Credentials | undefined {
+    const password = process.env[REDIS_VARIABLE];
+    if (!password || this.#explicitSource !== null) return undefined;
+    return { user: this.user, password, source: REDIS_VARIABLE };
+  }
+
+  get #explicitSource(): string | null {
+    if (this.#flags.passwordFile !== undefined) return '--password-file';
+    if (this.#flags.password !== undefined) return '--password';
+    return typeof this.#url.password === 'string' ? 'the URL' : null;
   }
 
   /** The cluster secret. */

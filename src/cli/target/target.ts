@@ -54,7 +54,8 @@ export async function operatorTargetOf(
 export async function clientTargetOf(flags: TargetFlags, use: Use = {}): Promise<ClientTarget> {
   const { nodes, login, database } = await locate(flags, 'client', use);
   const [first = DEFAULT_ADDRESSES.client, ...others] = nodes.map(({ host, port }) => ({ host, port }));
-  return { addresses: [first, ...others], user: login.user, password: login.password, database };
+  const { user, password, source, forRedis } = login;
+  return { addresses: [first, ...others], user, password, source, forRedis, database };
 }
 
 /** For commands that use the HTTP API as a user. Returns the options of `kvorum/client`. */

@@ -36,12 +36,13 @@ export async function handshake(
 ): Promise<Greeting> {
   const node = await Connection.open(address, signal);
   try {
-    const { user, password } = credentials;
+    const { user, password, source } = await credentialsFor(node, credentials);
     const login = password === null ? null : await ask(node, 'AUTH', utf8Of(user), utf8Of(password));
     if (login instanceof ReplyError && isPassing(login)) throw new NotAdmitted(node, login);
     const slots = await ask(node, 'CLUSTER', 'SLOTS');
     if (isUnknownCommand(slots)) rejectSentinel(address, [await ask(node, 'ROLE')]);
-    if (login instanceof ReplyError) throw new CommandError(`${node.name} replied: ${login.text}`);
+    const hint = source === undefined ? '' : ` (the password came from ${source})`;
+    if (login instanceof ReplyError) throw new CommandError(`${node.name} replied: ${login.text}${hint}`);
     if (slots instanceof ReplyError && slots.code === 'NOAUTH')
       throw new CommandError(`${node.name} replied: ${slots.text} Pass --password.`);
     const ranges = rangesIn(slots, address.host);
@@ -52,6 +53,16 @@ export async function handshake(
     // None of the caller's requests has been sent.
     throw error instanceof ConnectionLost && !error.unsent ? new ConnectionLost(error.message, true) : error;
   }
+}
+
+/**
+ * Redis rejects an unknown command before it asks for a login, so neither server sees the other's password.
+ */
+async function credentialsFor(node: Connection, credentials: Credentials): Promise<Credentials> {
+  const { forRedis } = credentials;
+  return forRedis !== undefined && isUnknownCommand(await ask(node, 'KVORUM.SESSION'))
+    ? forRedis
+    : credentials;
 }
 
 /** Throws the errors that a server sends before it disconnects. */
