@@ -23,9 +23,9 @@ const SERVER_DIRECTORY =
 export class Directory implements ImportTarget {
   readonly #store: Store;
   /** Renames a new directory from its temporary name to its final one. */
-  readonly #finish: () => Promise<void>;
+  readonly #finish: (() => Promise<void>) | undefined;
 
-  private constructor(store: Store, finish = (): Promise<void> => Promise.resolve()) {
+  private constructor(store: Store, finish?: () => Promise<void>) {
     this.#store = store;
     this.#finish = finish;
   }
@@ -62,6 +62,10 @@ export class Directory implements ImportTarget {
     return new Directory(await reading.catch(throwStoreError));
   }
 
+  get isTemporary(): boolean {
+    return this.#finish !== undefined;
+  }
+
   /** Runs all commands in one log entry, because nothing is awaited in between. */
   async run(commands: readonly (readonly string[])[]): Promise<readonly Reply[]> {
     const replies = commands.map((args) => this.#execute(args));
@@ -75,7 +79,7 @@ export class Directory implements ImportTarget {
 
   async close(): Promise<void> {
     await this.#store.close().catch(throwStoreError);
-    await this.#finish();
+    await this.#finish?.();
   }
 
   #execute([name = '', ...args]: readonly string[]): Reply {

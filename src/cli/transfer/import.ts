@@ -3,7 +3,7 @@
  *
  * No command runs until the whole file has been read and validated, so a corrupt file leaves the target
  * unchanged. The commands then run in batches, each batch as one step (`src/files/load.ts`). Only the target
- * can stop an import halfway, and the error then reports how many commands have run.
+ * or a signal can stop an import halfway, and the error then reports how many commands have run.
  */
 import { StoreError } from '../../files/errors.ts';
 import {
@@ -37,6 +37,7 @@ import { type Reply, ReplyError } from '../../resp-client/replies.ts';
 import { Progress } from './progress.ts';
 import { counted, Tally } from '../../files/tally.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
+import { exitAs, onSignals, statusOf, STOP_SIGNALS } from '../shell/signals.ts';
 import { toCommandError } from '../system-error.ts';
 
 const OOM_REMEDY = 'free memory or disk space on the target, or raise its maxmemory or --memory';
@@ -69,10 +70,17 @@ export async function importFile(
   const held = new PostponedExpiries(Date.now(), whole.abilities.bySlot);
   const tally = new Tally(whole);
   let run = 0;
+  let signal = null as NodeJS.Signals | null;
+  const mustRestore = whole.appendOnly && canPostponeExpiry(whole.abilities) && target.isTemporary !== true;
+  const stopListening = onSignals(mustRestore ? STOP_SIGNALS : [], (received) => {
+    signal = received;
+    note('stopping as soon as the expiry times of the imported keys are restored');
+  });
   try {
     const progress = new Progress('importing', totalOf(whole));
     try {
       for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0), held)) {
+        if (signal !== null) throw new CommandError(`the import was stopped by ${signal}`);
         await runBatch(steps, batch, run);
         for (const command of batch.commands) tally.count(command);
         run += batch.commands.length;
@@ -86,10 +94,12 @@ export async function importFile(
     const error = toCommandError(thrown);
     if (!(error instanceof CommandError)) throw error;
     const message = `${error.message}; ${run} commands were run before it, and are not undone${left}`;
-    throw new CommandError(message, { cause: error });
+    if (signal === null) throw new CommandError(message, { cause: error });
+    note(message);
   } finally {
-    await target.close();
+    await target.close().finally(stopListening);
   }
+  if (signal !== null) return exitAs(statusOf(signal));
   await warnOfRepeatedKeys(whole, tally);
   const { format, skipped, leftOut, empty, parts } = whole;
   const encoding = parts[0]?.encoding?.toUpperCase();

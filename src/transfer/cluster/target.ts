@@ -2,6 +2,8 @@
 import type { Reply } from '../../resp-client/replies.ts';
 
 export interface ImportTarget {
+  /** Whether the target is discarded if the process ends before it is closed. */
+  readonly isTemporary?: boolean;
   /**
    * Runs commands in order, atomically if the target supports that. Returns null if the replies are not
    * known.
