@@ -107,6 +107,10 @@ XTRIM jobs MAXLEN 0 ACKED                                # 0
 XACKDEL jobs workers ACKED IDS 1 1-0                     # [1]
 \`\`\`
 
+\`XNACK\` from Redis 8.8 releases entries that a consumer cannot process. They stay pending without a consumer, and \`CLAIM\` delivers them first, in the
+order of their release. \`SILENT\` decrements the delivery count, \`FAIL\` keeps it, and \`FATAL\` sets it to the maximum. While a group has released
+entries, \`XINFO STREAM FULL\` shows their \`nacked-count\`, and the stream's \`DUMP\` has the format of Redis 8.8.
+
 ### Idempotent producers
 
 With \`IDMP\`, a producer passes its own ID and a message ID. A repeated \`XADD\` adds nothing and returns the ID of the original entry, so it is safe
@@ -126,6 +130,17 @@ XCFGSET orders IDMP-DURATION 600          # OK
 - Snapshots, backups, slot migrations, \`COPY\` and [imports](../operations/formats.md#idempotent-producers) preserve the messages and the limits.
   \`DUMP\`, \`RESTORE\` and exports do not.
 
+### Counters with bounds
+
+\`INCREX\` from Redis 8.8 returns the new value and the applied increment. If the result would be out of bounds, it changes nothing, or with
+\`SATURATE\` stores the bound. With \`ENX\`, it keeps an existing expiry time.
+
+\`\`\`
+INCREX quota BYINT 7 UBOUND 10 EX 60 ENX  # [7 7]
+INCREX quota BYINT 7 UBOUND 10 EX 60 ENX  # [7 0]
+INCREX quota BYINT 7 UBOUND 10 SATURATE   # [10 3]
+\`\`\`
+
 ### Other additions
 
 \`AGGREGATE COUNT\` from Redis 8.8 adds the weights of the sets that have a member. As in Valkey, scripts may write \`server\` for \`redis\`, except
@@ -137,7 +152,7 @@ while a library is loading.
 features that work. \`kvorum_version\` in \`INFO\` is the kvorum release.
 
 Despite the version, kvorum has no vector sets, search, time series, \`HOTKEYS\`, or eviction policies \`allkeys-lrm\` and \`volatile-lrm\`.
-Use \`COMMAND INFO\` to check whether a command is available.
+The arrays of Redis 8.8 are not supported either. Use \`COMMAND INFO\` to check whether a command is available.
 `;
 
 interface Row {

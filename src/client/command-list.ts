@@ -24,13 +24,13 @@ export const COMMAND_LIST: readonly (readonly [layout: string, access: 'read' | 
   ['span 1 1 1', 'write', `append bf.add bf.insert bf.loadchunk bf.madd bf.reserve bitfield decr decrby
     delex delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat
     hgetdel hgetex hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat
-    hset hsetex hsetnx incr incrby incrbyfloat json.arrappend json.arrinsert
+    hset hsetex hsetnx incr incrby incrbyfloat increx json.arrappend json.arrinsert
     json.arrpop json.arrtrim json.clear json.del json.forget json.merge json.numincrby
     json.nummultby json.numpowby json.set json.strappend json.toggle linsert
     lpop lpush lpushx lrem lset ltrim persist pexpire pexpireat pfadd psetex
     restore rpop rpush rpushx sadd set setbit setex setnx setrange spop srem
-    xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xidmprecord xsetid
-    xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex zremrangebyrank
+    xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xidmprecord xnack
+    xsetid xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex zremrangebyrank
     zremrangebyscore`],
   ['span 1 1 1, counted 2 1', 'write', `zdiffstore zinterstore zunionstore`],
   ['span 1 1 1, span 2 -1 1', 'write', `pfmerge sdiffstore sinterstore sunionstore`],

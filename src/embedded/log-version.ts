@@ -65,7 +65,9 @@ export function versionFor(machine: StateMachine, command: DataCommand, args: re
   const call = { command, args };
   if (tooNew(call, format) === null) return format;
   if (tooNew(call, FORMAT_OF.shards) === null) return Math.max(format, FORMAT_OF.newerCommands);
-  return tooNew(call, FORMAT_OF.redis8) === null ? FORMAT_OF.redis8 : FORMAT_OF.stepLimit;
+  let needed: number = FORMAT_OF.redis8;
+  while (needed < FORMAT_MAX && tooNew(call, needed) !== null) needed++;
+  return needed;
 }
 
 function versionOfScript(source: string, args: readonly string[]): number {

@@ -188,6 +188,17 @@ describe('snapshots', () => {
     expect(target.run(`XAUTOCLAIM stream g c ${NOW - 1} 0 JUSTID`)).toEqual(['0-0', '2-1']);
   });
 
+  test('a target without XNACK gets released entries as pending for an unnamed consumer', async () => {
+    const version = FORMAT_OF.sessionUsers;
+    const objection: CommandCheck = (args) => (isTooNew(args, version) ? 'is too new' : null);
+    const rebuilt =
+      'XADD stream 2-1 f v\nXGROUP CREATE stream g $\nXNACK stream g FAIL IDS 1 2-1 RETRYCOUNT 1 FORCE\n';
+    for (const path of [join(SERVERS, 'redis-8.8/foreign.rdb'), file(rebuilt)]) {
+      const target = await load(path, { lossy: true, objection }, Object.assign(new Target(), { version }));
+      expect(target.run('XPENDING stream g 2 + 1')).toEqual(['2-1', '', String(NOW), '1']);
+    }
+  });
+
   test.each([
     ['REDIS0017', 'Redis'],
     ['VALKEY081', 'Valkey'],
@@ -297,7 +308,7 @@ describe('commands', () => {
 
   test.each([
     ['TS.ADD t 1 1', 'is not a command'],
-    ['XNACK s g FAIL IDS 1 1-1', 'is not a command'],
+    ['ARSET array 0 x', 'is not a command'],
     ['SET x 1 EX soon', 'not an integer'],
     ['ZADD z NXX 1 m', 'syntax error'],
     ['HSET h f v g', 'wrong number'],

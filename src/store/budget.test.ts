@@ -73,6 +73,7 @@ describe('a short call', () => {
     'HSETEX expired FIELDS 2 a 1 b 2',
     'BITFIELD expired SET u8 0 1 SET u8 99999 1',
     'SMOVE set expired a',
+    'INCREX expired BYFLOAT 0.5 EX 10',
     'XSETID stream 9-0',
     'XGROUP CREATE expired new $ MKSTREAM',
     'XGROUP CREATECONSUMER stream group new',

@@ -80,6 +80,10 @@ export const FORMAT_OF = {
   forwardingDeadlines: 10,
   /** The cutover of a live import or export can be undone. */
   cutoverUndo: 10,
+  /** INCREX. */
+  boundedIncrements: 10,
+  /** XNACK. RESTORE keeps entries released, and a delivery count stays at its maximum. */
+  releasedEntries: 10,
   /** A proxy can ask the leader how many nodes have an entry. */
   replicaCounts: 10,
   /** The leader hands back forwarded requests that have large replies before a write, or wait for a slice. */

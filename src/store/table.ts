@@ -48,6 +48,8 @@ import { streamInfoSubcommands } from './commands/stream-info.ts';
 import { streamPendingCommands } from './commands/stream-pending.ts';
 import { streamReadCommands } from './commands/stream-reads.ts';
 import { streamCommands } from './commands/streams.ts';
+import { streamReleaseCommands } from './commands/stream-releases.ts';
+import { boundedIncrementCommands } from './commands/bounded-increment.ts';
 import { stringCommands } from './commands/strings.ts';
 import { userCommands } from './commands/users.ts';
 import { transferSubcommands } from './commands/transfer.ts';
@@ -80,6 +82,7 @@ const permissions = new ScriptPermissions(() => [
 export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
   [
     ...stringCommands, //
+    ...boundedIncrementCommands,
     ...comparisonCommands,
     ...commonSubsequenceCommands,
     ...keyCommands,
@@ -115,6 +118,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...hyperLogLogCommands,
     ...streamGroupCommands,
     ...streamPendingCommands,
+    ...streamReleaseCommands,
     ...lockCommands,
     ...scriptCommands(finder),
     ...functionCommands(finder),

@@ -276,16 +276,14 @@ const { values } = parseArgs({
 });
 const version = serverVersion(values.server);
 const isValkey = version.startsWith('Valkey');
-if (!isValkey && !version.includes(' v=8.6.'))
+const ownGroups = isValkey ? NEWER.valkey : version.includes(' v=8.8.') ? NEWER.redis88 : null;
+if (ownGroups === null && !version.includes(' v=8.6.'))
   throw new Error(
-    `${values.server} is not Redis 8.6 or Valkey: install one and pass it with --server, see docs/internals/testing.md`,
+    `${values.server} is not Redis 8.6, Redis 8.8 or Valkey: install one and pass it with --server, see docs/internals/testing.md`,
   );
 const isSharded = values.shards !== '1';
 const known = new Map(
-  (isValkey ? NEWER.valkey : [...(await loadGroups()).values(), ...NEWER.redis]).map((group) => [
-    group.name,
-    group,
-  ]),
+  (ownGroups ?? [...(await loadGroups()).values(), ...NEWER.redis]).map((group) => [group.name, group]),
 );
 if (isSharded) known.set(crossShard.name, crossShard);
 const groups =

@@ -1,7 +1,7 @@
 /**
  * Recorded replies and keyspace events of newer servers, for the groups of `newer.ts`. After a change there:
  *
- *   node test/differential/newer-recordings.ts <redis-server of 8.6> <valkey-server of 9.1>
+ *   node test/differential/newer-recordings.ts <redis-server of 8.6> <of 8.8> <valkey-server of 9.1>
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -55,11 +55,12 @@ async function record(program: string, group: Group, protocol: 2 | 3): Promise<v
 }
 
 if (import.meta.main) {
-  const [, , redis, valkey] = process.argv;
-  if (redis === undefined || valkey === undefined)
-    throw new Error('pass the paths of redis-server and valkey-server');
+  const [, , redis, redis88, valkey] = process.argv;
+  if (redis === undefined || redis88 === undefined || valkey === undefined)
+    throw new Error('pass the paths of Redis 8.6, Redis 8.8 and Valkey');
   for (const protocol of [2, 3] as const) {
     for (const group of NEWER.redis) await record(redis, group, protocol);
+    for (const group of NEWER.redis88) await record(redis88, group, protocol);
     for (const group of NEWER.valkey) await record(valkey, group, protocol);
   }
 }

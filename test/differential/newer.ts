@@ -4,6 +4,7 @@
  */
 import type { Value } from './compare.ts';
 import type { Group, Source } from './group.ts';
+import { REDIS_88 } from './redis-8.8.ts';
 
 const keyOf = (source: Source, usual: string): string => (source.chance(0.85) ? usual : source.key());
 
@@ -411,7 +412,8 @@ const valkey: Group = {
   sendUnchanged: ([name = '']) => ['HSETEX', 'BITCOUNT', 'SCRIPT', 'EVAL'].includes(name),
 };
 
-export const NEWER: Readonly<Record<'redis' | 'valkey', readonly Group[]>> = {
+export const NEWER: Readonly<Record<'redis' | 'redis88' | 'valkey', readonly Group[]>> = {
   redis: [strings, collections, streams, producers, fieldExpiry, scripts],
+  redis88: REDIS_88,
   valkey: [valkey],
 };

@@ -48,7 +48,7 @@ const LEFT_OUT = /^(?:flush|select|swapdb|multi|exec|discard|watch|hello|reset|c
  */
 export async function mixedLoad(seed: number, databases: number, length: number): Promise<Args[][]> {
   const older = [...(await loadGroups()).values()].filter(({ name }) => DATA_GROUPS.test(name));
-  const groups = [...older, ...NEWER.redis, ...NEWER.valkey, ...TIMED, ...TIMED, ...TIMED];
+  const groups = [...older, ...NEWER.redis, ...NEWER.redis88, ...NEWER.valkey, ...TIMED, ...TIMED, ...TIMED];
   const source = new Source(seed);
   return Array.from({ length: databases }, (_, database) => {
     const group = groups[database % groups.length]!;

@@ -107,6 +107,8 @@ const VALUES: Readonly<Record<string, Values>> = {
   ...named('increment decrement weight rank bit number iterator client-id sequence', oneOf('1')),
   ...named('cursor ttl min-idle-time slot start-slot end-slot numreplicas numlocal', oneOf('0')),
   ...named('index index1 index2 db destination-db', oneOf('0 1')),
+  ...named('integer lowerbound upperbound', oneOf('1 1 9223372036854775807')),
+  float: oneOf('0.5 1e4932'),
   score: () => (index) => String(index % 1000),
   pattern: ({ random, command, bytes }) =>
     command.name.startsWith('sort')

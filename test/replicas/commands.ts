@@ -10,6 +10,7 @@ export async function replicatedGroups(): Promise<readonly Group[]> {
     ...[...groups.values()].filter(({ local }) => local !== true),
     ...NEWER.redis,
     ...NEWER.valkey,
+    ...NEWER.redis88,
     others,
     documents,
   ];

@@ -86,6 +86,7 @@ export const LAYOUT_GROUPS: readonly Group[] = Object.entries({
   streams: `XADD <key> 1-* f|g <word>; EVAL for\ti=1,120\tdo\tredis.call('XADD','a','1-*','f',i)end 0;
     XDEL <key> ... 1-@; XDEL <key> 1-<number>; XTRIM <key> MAXLEN =|~ <number> KEEPREF|DELREF|ACKED;
     XGROUP CREATE <key> g 0; XREADGROUP GROUP g c|d COUNT <number> STREAMS <key> >|0; XACK <key> g ... 1-@;
+    XNACK <key> g SILENT|FATAL IDS 2 1-<number> 1-<number> FORCE; XREADGROUP GROUP g c CLAIM 9 STREAMS <key> >;
     XAUTOCLAIM <key> g c|d 0 0; XRANGE <key> 1-<number> +; XINFO STREAM <key> FULL; XADD <key> IDMP p <number> * f v`,
   documents: `JSON.SET <key> $ {"a":[],"s":""} NX; JSON.ARRAPPEND <key> $.a ... @|{"n":@};
     JSON.MSET ... <key> $.f@ 1; JSON.ARRTRIM <key> $.a 0 <number>; JSON.SET|JSON.STRAPPEND <key> $.s "<word>";

@@ -1,4 +1,4 @@
-/** Compares commands and options added after Redis 7.0 with recordings of Redis 8.6 and Valkey 9.1. */
+/** Compares commands and options added after Redis 7.0 with recordings of Redis 8 and Valkey 9.1. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { settingsProblem } from '../../src/store/commands/settings.ts';
@@ -15,7 +15,7 @@ import { splitWords } from '../../src/store/base/split-words.ts';
 const START = 1_800_000_000_000;
 
 describe.each([2, 3] as const)('RESP%i', (protocol) => {
-  test.each([...NEWER.redis, ...NEWER.valkey])(
+  test.each([...NEWER.redis, ...NEWER.redis88, ...NEWER.valkey])(
     'matches the recorded replies and events of $name',
     (group) => {
       const store = new InProcess(protocol, START, FORMAT_MAX);

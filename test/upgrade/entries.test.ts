@@ -173,7 +173,7 @@ test('random writes lead to the same state as in release 0.1.0, and snapshots ar
   }
 });
 
-test.each([...NEWER.redis, ...NEWER.valkey])(
+test.each([...NEWER.redis, ...NEWER.redis88, ...NEWER.valkey])(
   'scripts get the same replies to the newer $name commands as in release 0.1.0',
   (group) => {
     const script = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV))))";

@@ -1,9 +1,17 @@
 /**
  * Converts values of other servers to dumps that every target can restore: Redis 7.0 (7.4 for hash field
- * expiry), and a kvorum cluster of any version. A file is read more leniently than the argument of RESTORE.
+ * expiry), and a kvorum cluster of any version; but see `replay/released-entries.ts`.
+ * A file is read more leniently than the argument of RESTORE.
  */
 import { dumpOf } from '../../store/rdb/dump.ts';
-import { FOOTER_BYTES, KIND, VERSION, VERSION_FIELD_EXPIRY, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import {
+  FOOTER_BYTES,
+  KIND,
+  VERSION,
+  VERSION_FIELD_EXPIRY,
+  VERSION_RELEASED_ENTRIES,
+  VERSION_VALKEY,
+} from '../../store/rdb/kinds.ts';
 import { DumpReader, readString } from '../../store/rdb/primitives.ts';
 import { isKnownVersion, readValue, versionOf } from '../../store/rdb/restore.ts';
 import { FormatError } from '../../store/base/bytes.ts';
@@ -71,10 +79,11 @@ function unsupportedType(dump: Buffer): string | null {
 
 /**
  * Returns the oldest RDB version, from Redis 7.0 on, that has this value type. Covers the types that RESTORE
- * reads in every release.
+ * reads in every release, and those that DUMP writes.
  */
 export function versionFor(kind: number): number {
   if (kind <= KIND.stream2) return VERSION;
+  if (kind === KIND.stream5) return VERSION_RELEASED_ENTRIES;
   return kind <= KIND.stream3 ? VERSION + 1 : VERSION_FIELD_EXPIRY;
 }
 

@@ -9,6 +9,7 @@ import { type Command, withProducers } from '../commands.ts';
 import type { ReaderOptions } from '../format.ts';
 import { decode } from '../rdb/values.ts';
 import { type CommandCheck, described } from './checks.ts';
+import { withoutReleases, XNACK } from './released-entries.ts';
 import { streamOptions } from './usual-forms.ts';
 
 /** Redis names a message of IDMPAUTO by a hash of this size. kvorum uses another hash function. */
@@ -19,6 +20,7 @@ const CONTENT_HASH_WARNING =
 export class ProducerReplay {
   readonly #isSupported: boolean;
   readonly #isForeign: boolean;
+  readonly #xnackObjection: string | null;
   /** Whether a server wrote the commands. Otherwise an XADD with the ID `*` is a new message. */
   #isLogged: boolean;
 
@@ -26,6 +28,7 @@ export class ProducerReplay {
     this.#isLogged = isManifest;
     this.#isSupported = target.objection(['XIDMPRECORD', '', '', '', '']) === null;
     this.#isForeign = target.foreign === true;
+    this.#xnackObjection = target.objection(XNACK);
   }
 
   /** Returns the commands to run instead of this one. */
@@ -35,7 +38,9 @@ export class ProducerReplay {
     // Redis restores the producers in a dump by itself.
     for (const each of name === 'RESTORE' && !this.#isForeign ? restored(args) : [args]) {
       if (!this.#isForeign && recordsContentHash(each)) warn?.(CONTENT_HASH_WARNING, offset);
-      yield each;
+      const accepted = this.#xnackObjection === null ? each : withoutReleases(each);
+      if (accepted === null) leaveOut(`${described(each)}, which ${this.#xnackObjection}`, offset);
+      else yield accepted;
     }
   }
 

@@ -36,10 +36,10 @@ const TYPES: ReadonlyMap<string, ValueType> = new Map(
       end entries-added entries-read expansion frequency increment index index1 index2 iterator len limit
       milliseconds min-idle-time ms num-matches numfields numkeys numlocal numreplicas offset port protover rank
       seconds sequence setbit:value slot start stop ttl version wait:timeout waitaof:timeout weight
-      end-slot num-vertices numids start-slot`,
+      end-slot integer num-vertices numids start-slot`,
     double: `
       error-rate height hincrbyfloat:increment incrbyfloat:increment latitude longitude max min radius score
-      timeout width`,
+      float timeout width`,
     pattern: 'pattern',
     'unix-time': 'unix-time-milliseconds unix-time-seconds',
     string: `

@@ -5,13 +5,22 @@
  */
 import { meter } from './meter.ts';
 
-/** `mantissa` × 2^`exponent`, with |mantissa| below 2^65; or an infinity. */
-export type LongDouble = { readonly mantissa: bigint; readonly exponent: number } | 'infinite';
+/** `mantissa` × 2^`exponent`, with |mantissa| below 2^65. */
+export interface FiniteLongDouble {
+  readonly mantissa: bigint;
+  readonly exponent: number;
+}
+
+export type LongDouble = FiniteLongDouble | 'infinite';
 
 const MANTISSA_BITS = 64;
 /** Numbers from 2^16384 on are infinite, numbers below 2^-16445 zero. */
 const EXPONENT_MAX = 16384;
 const EXPONENT_MIN = -16445;
+export const LONG_DOUBLE_MAX: FiniteLongDouble = {
+  mantissa: 2n ** BigInt(MANTISSA_BITS) - 1n,
+  exponent: EXPONENT_MAX - MANTISSA_BITS,
+};
 /** Redis reads a number into a buffer of this many bytes. */
 const CHARACTERS_MAX = 5 * 1024 - 1;
 const DECIMALS = 17;
@@ -47,9 +56,9 @@ export function parseLongDouble(text: string): LongDouble | undefined {
     scale >= 0
       ? roundToMantissa(magnitude * base ** BigInt(scale), 1n, 0)
       : roundToMantissa(magnitude, base ** BigInt(-scale), 0);
-  const top = rounded.exponent + bitLength(rounded.mantissa);
+  const top = topBit(rounded);
   if (top > EXPONENT_MAX || top < EXPONENT_MIN) return undefined;
-  return sign === '-' ? { mantissa: -rounded.mantissa, exponent: rounded.exponent } : rounded;
+  return sign === '-' ? negated(rounded) : rounded;
 }
 
 /** The nearest double. A number other than 0 never becomes 0. */
@@ -64,16 +73,50 @@ export function toDouble(value: LongDouble): number {
 /** The sum as Redis prints it, or undefined when it is not finite. */
 export function addLongDoubles(left: LongDouble, right: LongDouble): string | undefined {
   if (left === 'infinite' || right === 'infinite') return undefined;
+  const sum = roundedSum(left, right);
+  return topBit(sum) > EXPONENT_MAX ? undefined : longDoubleText(sum);
+}
+
+/** The sum, which may exceed {@link LONG_DOUBLE_MAX}. */
+export function roundedSum(left: FiniteLongDouble, right: FiniteLongDouble): FiniteLongDouble {
   meter.work(NUMBER_STEPS + (DIGIT_STEPS * (Math.abs(left.exponent) + Math.abs(right.exponent))) / 4);
+  const { mantissa, exponent } = exactSum(left, right);
+  if (mantissa === 0n) return { mantissa, exponent: 0 };
+  const rounded = roundToMantissa(absolute(mantissa), 1n, exponent);
+  return mantissa < 0n ? negated(rounded) : rounded;
+}
+
+export function negated({ mantissa, exponent }: FiniteLongDouble): FiniteLongDouble {
+  return { mantissa: -mantissa, exponent };
+}
+
+/** Negative if `left` is less than `right`, positive if it is greater, otherwise 0. */
+export function compareLongDoubles(left: FiniteLongDouble, right: FiniteLongDouble): number {
+  meter.work(NUMBER_STEPS);
+  return Number(exactSum(left, negated(right)).mantissa);
+}
+
+/** The number as Redis prints it. */
+export function longDoubleText({ mantissa, exponent }: FiniteLongDouble): string {
+  const text = print(absolute(mantissa), exponent);
+  return mantissa < 0n && text !== '0' ? `-${text}` : text;
+}
+
+function exactSum(left: FiniteLongDouble, right: FiniteLongDouble): { mantissa: bigint; exponent: number } {
   const exponent = Math.min(left.exponent, right.exponent);
-  const sum =
+  const mantissa =
     (left.mantissa << BigInt(left.exponent - exponent)) +
     (right.mantissa << BigInt(right.exponent - exponent));
-  if (sum === 0n) return '0';
-  const rounded = roundToMantissa(sum < 0n ? -sum : sum, 1n, exponent);
-  if (rounded.exponent + bitLength(rounded.mantissa) > EXPONENT_MAX) return undefined;
-  const text = print(rounded.mantissa, rounded.exponent);
-  return sum < 0n && text !== '0' ? `-${text}` : text;
+  return { mantissa, exponent };
+}
+
+/** The exponent of the lowest power of two above the number's magnitude. */
+function topBit({ mantissa, exponent }: FiniteLongDouble): number {
+  return exponent + bitLength(absolute(mantissa));
+}
+
+function absolute(value: bigint): bigint {
+  return value < 0n ? -value : value;
 }
 
 /** numerator / denominator × 2^exponent with 64 bits of mantissa, ties to even. Both must be positive. */

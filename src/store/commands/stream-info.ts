@@ -116,11 +116,13 @@ function replyFullGroup(
   count: number,
   reply: ReplyWriter,
 ): void {
-  const { name, consumers, pending } = group;
-  reply.map(7);
+  const { name, consumers, pending, released } = group;
+  reply.map(released.size > 0 ? 8 : 7);
   replyFields(reply, { name });
   replyProgress(context, reply, stream, group);
   replyFields(reply, { 'pel-count': pending.size });
+  // Without XNACK, the reply stays that of Redis 8.6, the version that clients are told.
+  if (released.size > 0) replyFields(reply, { 'nacked-count': released.size });
   replyFullPending(reply, pending, count, true);
   reply.bulk('consumers');
   reply.array(consumers.size);

@@ -3,11 +3,17 @@ import { cString } from '../base/c-string.ts';
 import type { DataCommand, Run } from '../command.ts';
 import { clockTimeOf, type Context, entryAs, readAs } from '../context.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
-import { addWrapping, clampInteger, type Integer } from '../base/integer.ts';
+import { clampInteger, type Integer } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { replyStrings, type ReplyWriter } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
-import { type Pending, pendingProbe, type StreamGroup } from '../types/stream-group.ts';
+import {
+  isReleased,
+  nextDelivery,
+  type Pending,
+  pendingProbe,
+  type StreamGroup,
+} from '../types/stream-group.ts';
 import { formatId, parseId, type StreamId, ZERO_ID } from '../types/stream-id.ts';
 import { Stream } from '../types/stream.ts';
 import { clampedArgument, integerArgument, OptionReader } from './option-reader.ts';
@@ -19,6 +25,10 @@ import type { StreamEntry } from '../types/stream-entries.ts';
 import { replyEntry, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { limitedBy } from '../estimate.ts';
+
+function isIdle(pending: Pending, idleMin: number, now: number): boolean {
+  return idleMin === 0 || isReleased(pending) || now - pending.deliveredAt >= idleMin;
+}
 
 // --- XPENDING ----------------------------------------------------------------------------------------------
 
@@ -78,7 +88,7 @@ function replyPending(context: Context, group: StreamGroup, query: PendingQuery,
     pending.visit(pending.rank(pendingProbe(range.from)), pending.size, (one) => {
       if (one.id > range.to) return false;
       payForElements(context, 1);
-      if (idleMin === 0 || now - one.deliveredAt >= idleMin) found.push(one);
+      if (isIdle(one, idleMin, now)) found.push(one);
       return found.length < count;
     });
   reply.array(found.length);
@@ -86,7 +96,7 @@ function replyPending(context: Context, group: StreamGroup, query: PendingQuery,
     reply.array(4);
     replyId(reply, one.id);
     reply.bulk(one.consumer);
-    reply.integer(Math.max(0, now - one.deliveredAt));
+    reply.integer(isReleased(one) ? -1 : Math.max(0, now - one.deliveredAt));
     reply.integer(one.deliveries);
   }
 }
@@ -233,9 +243,9 @@ const runXclaim: Run = (context, args, reply) => {
       if (pending !== undefined) claim.change().acknowledge(id);
       continue;
     }
-    if (pending === undefined ? !force : idleMin > 0 && now - pending.deliveredAt < idleMin) continue;
+    if (pending === undefined ? !force : !isIdle(pending, idleMin, now)) continue;
     const before = pending?.deliveries ?? 1;
-    claim.give(id, deliveredAt, deliveries ?? (justId ? before : addWrapping(before, 1)));
+    claim.give(id, deliveredAt, deliveries ?? (justId ? before : nextDelivery(before, context.format)));
     claimed.push(id);
   }
   replyClaimed(reply, claim.stream, claimed, justId);
@@ -293,8 +303,8 @@ const runXautoclaim: Run = (context, args, reply) => {
       continue;
     }
     place++;
-    if (idleMin > 0 && now - pending.deliveredAt < idleMin) continue;
-    claim.give(id, now, justId ? deliveries : addWrapping(deliveries, 1));
+    if (!isIdle(pending, idleMin, now)) continue;
+    claim.give(id, now, justId ? deliveries : nextDelivery(deliveries, context.format));
     claimed.push(id);
   }
   reply.array(3);

@@ -9,11 +9,11 @@
 import type { DataCommand, Run } from '../command.ts';
 import { type Context, holds } from '../context.ts';
 import { SYNTAX_ERROR, rejectWith, WRONG_TYPE } from '../errors.ts';
-import { addWrapping, clampInteger } from '../base/integer.ts';
+import { clampInteger } from '../base/integer.ts';
 import { keyReference, type KeyReference, keysAfter } from '../key-specs.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { pendingProbe, type StreamGroup, type Pending } from '../types/stream-group.ts';
+import { nextDelivery, pendingProbe, type StreamGroup, type Pending } from '../types/stream-group.ts';
 import { formatId, MAX_ID, nextId, parseId, type StreamId, ZERO_ID, previousId } from '../types/stream-id.ts';
 import { recordRead, recordReadBeforeFormat8 } from '../types/stream-lag.ts';
 import type { StreamEntry } from '../types/stream-entries.ts';
@@ -281,7 +281,7 @@ function idleEntries(
  * and previous delivery count.
  */
 function claim(
-  { now }: Context,
+  { now, format }: Context,
   stream: Stream,
   group: StreamGroup,
   consumer: string,
@@ -295,7 +295,7 @@ function claim(
       id: pending.id,
       consumer,
       deliveredAt: now,
-      deliveries: addWrapping(pending.deliveries, 1),
+      deliveries: nextDelivery(pending.deliveries, format),
     });
     replyEntry(reply, stream.get(pending.id) as StreamEntry, 2);
     reply.integer(now - pending.deliveredAt);
@@ -334,7 +334,7 @@ function redeliver(
     group.assign({
       ...pending,
       deliveredAt: context.now,
-      deliveries: addWrapping(pending.deliveries, 1),
+      deliveries: nextDelivery(pending.deliveries, context.format),
     });
     replyEntry(reply, entry);
   }

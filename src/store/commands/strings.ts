@@ -395,7 +395,7 @@ const NUMBER_BYTES_MAX = 5 * 1024;
  * Returns the text to parse as a number. A string that is too long to be a number yields an empty string, to
  * avoid copying it.
  */
-function numberTextOf(value: StringValue): string {
+export function numberTextOf(value: StringValue): string {
   return value.length > NUMBER_BYTES_MAX ? '' : textOf(value);
 }
 

@@ -70,10 +70,8 @@ function write(value: Value, now: number, writer: ByteWriter): number {
   else if (value instanceof Hash) return writeHash(value, now, writer);
   else if (value instanceof MemberSet) writeSet(value, writer);
   else if (value instanceof SortedSet) writeSortedSet(value, writer);
-  else if (value instanceof Stream) {
-    writer.byte(KIND.stream2);
-    writeStream(value, writer);
-  } else {
+  else if (value instanceof Stream) return writeStream(value, writer);
+  else {
     invariant(value instanceof BloomFilter, `cannot dump a value of type ${value.type}`);
     writer.byte(KIND.module);
     writeBloom(value, writer);

@@ -44,6 +44,8 @@ export const NODE = { plain: 1, packed: 2 } as const;
 export const VERSION = 10;
 /** The first RDB version with hash field expiry. */
 export const VERSION_FIELD_EXPIRY = 12;
+/** The first RDB version with stream entries that XNACK has released. */
+export const VERSION_RELEASED_ENTRIES = 14;
 /** The RDB version of Redis 8.8, the newest that is supported. */
 export const VERSION_NEWEST = 14;
 /** The RDB version of Valkey 9. From this version on, kinds above 21 are specific to Valkey. */

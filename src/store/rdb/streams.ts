@@ -26,6 +26,8 @@ import { ID_BYTES, idOf, type StreamId, ZERO_ID } from '../types/stream-id.ts';
 import { readsUpTo } from '../types/stream-lag.ts';
 import { NODE_ENTRIES_MAX, type StreamNode } from '../types/stream-node.ts';
 import { SECONDS_DEFAULT, SIZE_DEFAULT, StreamProducers } from '../types/stream-producers.ts';
+import { FORMAT_OF } from '../entry-format.ts';
+import { KIND, VERSION, VERSION_RELEASED_ENTRIES } from './kinds.ts';
 import { listpackOf, readListpack } from './packed.ts';
 import {
   type DumpReader,
@@ -57,7 +59,13 @@ function numbersOf(id: StreamId): [bigint, bigint] {
 
 // --- Writing -----------------------------------------------------------------------------------------------
 
-export function writeStream(stream: Stream, writer: ByteWriter): void {
+/** Writes the kind and the value, and returns their RDB version. Only released entries need Redis 8.8. */
+export function writeStream(stream: Stream, writer: ByteWriter): number {
+  let hasReleased = false;
+  stream.groups.visit(0, stream.groups.size, ({ released }) => {
+    hasReleased ||= released.size > 0;
+  });
+  writer.byte(hasReleased ? KIND.stream5 : KIND.stream2);
   const nodes: StreamNode[] = [];
   stream.nodes.visit(0, stream.nodes.size, (node) => {
     // Skip empty nodes, which Redis does not have.
@@ -72,7 +80,11 @@ export function writeStream(stream: Stream, writer: ByteWriter): void {
   for (const id of [stream.lastId, stream.firstId, stream.maxDeletedId]) writeId(writer, id);
   writeInteger(writer, stream.entriesAdded);
   writeInteger(writer, stream.groups.size);
-  stream.groups.visit(0, stream.groups.size, (group) => writeGroup(group, writer));
+  stream.groups.visit(0, stream.groups.size, (group) => writeGroup(group, writer, hasReleased));
+  if (!hasReleased) return VERSION;
+  // As in the older layout, idempotent producers are left out.
+  for (const number of [SECONDS_DEFAULT, SIZE_DEFAULT, 0, 0, 0]) writeInteger(writer, number);
+  return VERSION_RELEASED_ENTRIES;
 }
 
 function writeId(writer: ByteWriter, id: StreamId): void {
@@ -104,7 +116,7 @@ function elementsOf({ first, entries }: StreamNode): string[] {
   return elements;
 }
 
-function writeGroup(group: StreamGroup, writer: ByteWriter): void {
+function writeGroup(group: StreamGroup, writer: ByteWriter, withReleased: boolean): void {
   writeText(writer, group.name);
   writeId(writer, group.lastId);
   writeInteger(writer, group.entriesRead);
@@ -119,9 +131,16 @@ function writeGroup(group: StreamGroup, writer: ByteWriter): void {
   consumers.visit(0, consumers.size, ({ name, seenAt, pending: own }) => {
     writeText(writer, name);
     writeInt64(writer, seenAt);
-    writeInteger(writer, own.size);
-    own.visit(0, own.size, ({ id }) => writer.characters(id));
+    // The active time.
+    if (withReleased) writeInt64(writer, seenAt);
+    writeIds(own, writer);
   });
+  if (withReleased) writeIds(group.released, writer);
+}
+
+function writeIds(entries: StreamGroup['released'], writer: ByteWriter): void {
+  writeInteger(writer, entries.size);
+  entries.visit(0, entries.size, ({ id }) => writer.characters(id));
 }
 
 // --- Reading -----------------------------------------------------------------------------------------------
@@ -300,13 +319,14 @@ function readGroup(stream: Stream, reader: DumpReader, version: number): void {
     if (pending.get(id) !== undefined) reader.fail('corrupt stream: duplicate pending entry');
     pending.set(id, { deliveredAt, deliveries });
   }
-  const readIds = (consumer: string): void => {
+  const readIds = (consumer: string | null): void => {
     for (let ids = readCount(reader, 'the number of pending entries', ID_BYTES); ids > 0; ids--) {
       const id = reader.characters(ID_BYTES, 'an id');
       const delivery = pending.get(id);
       if (delivery === undefined)
         return reader.fail('corrupt stream: unknown or duplicate pending entry of a consumer');
-      group.assign({ id, consumer, ...delivery });
+      if (consumer === null) group.release(id, delivery.deliveries);
+      else group.assign({ id, consumer, ...delivery });
       pending.delete(id);
     }
   };
@@ -317,9 +337,9 @@ function readGroup(stream: Stream, reader: DumpReader, version: number): void {
     if (version >= 3) readInt64(reader, 'a time');
     readIds(consumer);
   }
-  if (version >= 5) {
-    // Pending entries that XNACK has released have no consumer. Assign them to the empty consumer name, under
-    // which Redis's XPENDING also shows them.
+  if (version >= 5 && reader.format >= FORMAT_OF.releasedEntries) readIds(null);
+  else if (version >= 5) {
+    // Older formats assign released entries to the empty consumer name, under which XPENDING shows them.
     if (pending.size > 0 && group.consumer('') === undefined) group.markSeen('', 0);
     readIds('');
   }

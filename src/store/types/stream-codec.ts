@@ -12,6 +12,7 @@
  * group    := name  lastId:id  entriesRead                      groups and consumers are sorted by name
  * consumer := name  seenAt  [activeAt + 1]                      another kind if the two times differ
  * pending  := id:id  consumer  deliveredAt  deliveries          consumer: its position
+ *           | id:id  releaseNumber  deliveries                  another kind, from format 10 on
  * ```
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
@@ -33,6 +34,7 @@ const KIND = {
   producers: 5,
   message: 6,
   activeConsumer: 7,
+  released: 8,
 } as const;
 /**
  * Encoding cursors: 0 is the header and n is the nth node, followed by the producers and their messages. The
@@ -144,10 +146,13 @@ function writeOfGroup(group: StreamGroup, offset: number, writer: ByteWriter): v
   }
   const pending = group.pending.at(offset - 1 - group.consumers.size);
   if (pending === undefined) return;
-  writer.byte(KIND.pending);
+  const { releaseNumber } = pending;
+  writer.byte(releaseNumber === undefined ? KIND.pending : KIND.released);
   writer.characters(pending.id);
-  writer.varint(group.placeOf(pending.consumer));
-  writer.varint(pending.deliveredAt);
+  if (releaseNumber === undefined) {
+    writer.varint(group.placeOf(pending.consumer));
+    writer.varint(pending.deliveredAt);
+  } else writer.varint(releaseNumber);
   writer.string(String(pending.deliveries));
 }
 
@@ -212,6 +217,11 @@ export class StreamDecoder {
       case KIND.pending:
         follows('a pending entry', 'consumer', 'pending');
         this.#pending(reader);
+        this.#last = 'pending';
+        break;
+      case KIND.released:
+        follows('a released entry', 'group', 'consumer', 'pending');
+        this.#released(reader);
         this.#last = 'pending';
         break;
       default:
@@ -290,17 +300,30 @@ export class StreamDecoder {
     this.#consumer = this.#group?.consumer(name) ?? null;
   }
 
-  #pending(reader: ByteReader): void {
+  #nextPendingId(reader: ByteReader): StreamId {
     const id = idFrom(reader);
     if (this.#pendingId !== null && id <= this.#pendingId)
       reader.fail('corrupt stream: pending entry out of order');
+    this.#pendingId = id;
+    return id;
+  }
+
+  #released(reader: ByteReader): void {
+    const id = this.#nextPendingId(reader);
+    const releaseNumber = reader.varint('the number of a release');
+    const before = this.#group?.released.size;
+    this.#group?.release(id, integerFrom(reader), releaseNumber);
+    if (this.#group?.released.size === before) reader.fail('corrupt stream: duplicate release number');
+  }
+
+  #pending(reader: ByteReader): void {
+    const id = this.#nextPendingId(reader);
     const place = reader.varint('the consumer of a pending entry');
     const consumer = this.#group?.consumers.at(place);
     if (consumer === undefined) reader.fail(`corrupt stream: pending entry of unknown consumer ${place}`);
     const deliveredAt = reader.varint('the delivery time of an entry');
     const deliveries = integerFrom(reader);
     this.#group?.assign({ id, consumer: consumer.name, deliveredAt, deliveries });
-    this.#pendingId = id;
   }
 }
 

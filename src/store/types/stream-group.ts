@@ -1,9 +1,11 @@
 /**
  * Consumer groups: how far a stream was delivered, and which delivered entries are not acknowledged yet, by
- * consumer. Each pending entry is in two trees by id: the group's, and its consumer's.
+ * consumer. Each pending entry is in two trees by id: the group's, and its consumer's. An entry that XNACK
+ * has released has no consumer, and is in the group's queue of released entries instead.
  */
 import { compare, compareNames } from '../base/compare.ts';
-import type { Integer } from '../base/integer.ts';
+import { FORMAT_OF } from '../entry-format.ts';
+import { addWrapping, type Integer } from '../base/integer.ts';
 import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
 import type { Owner } from './stream-node.ts';
@@ -21,6 +23,16 @@ export const UNKNOWN_READS = -1;
 
 export const NEVER_ACTIVE = -1;
 
+/** The delivery count that XNACK FATAL sets. */
+export const DELIVERIES_MAX: bigint = 2n ** 63n - 1n;
+
+/** Returns the delivery count after one more delivery. `format`: that of the log entry. */
+export function nextDelivery(deliveries: Integer, format: number): Integer {
+  return deliveries === DELIVERIES_MAX && format >= FORMAT_OF.releasedEntries
+    ? deliveries
+    : addWrapping(deliveries, 1);
+}
+
 /** A delivered entry that was not acknowledged yet. Immutable. */
 export interface Pending {
   readonly id: StreamId;
@@ -28,6 +40,12 @@ export interface Pending {
   /** ms since 1970. */
   readonly deliveredAt: number;
   readonly deliveries: Integer;
+  /** Orders the released entries of a group. They have an empty `consumer`, and were delivered at time 0. */
+  readonly releaseNumber?: number;
+}
+
+export function isReleased({ releaseNumber }: Pending): boolean {
+  return releaseNumber !== undefined;
 }
 
 /** A consumer. Changed only by its group. */
@@ -60,8 +78,15 @@ function byId(a: Pending, b: Pending): number {
   return compare(a.id, b.id);
 }
 
+/** Released entries come before all others. */
+function byRelease(a: Pending, b: Pending): number {
+  return (a.releaseNumber ?? Number.MAX_SAFE_INTEGER) - (b.releaseNumber ?? Number.MAX_SAFE_INTEGER);
+}
+
+const NONE_RELEASED = new Tree(byRelease);
+
 function byDelivery(a: Pending, b: Pending): number {
-  return a.deliveredAt - b.deliveredAt || byId(a, b);
+  return a.deliveredAt - b.deliveredAt || byRelease(a, b) || byId(a, b);
 }
 
 export class StreamGroup {
@@ -73,6 +98,8 @@ export class StreamGroup {
   entriesRead: Integer;
   readonly #pending: Tree<Pending>;
   readonly #consumers: Tree<OwnedConsumer>;
+  /** Null until the first release. */
+  #released: Tree<Pending> | null = null;
   /** An index of `#pending` by delivery time, built on first use. Not part of the replicated state. */
   #byDelivery: Tree<Pending> | null = null;
 
@@ -117,6 +144,7 @@ export class StreamGroup {
       lastId,
       entriesRead,
     );
+    copy.#released = this.#released?.fork() ?? null;
     copy.#byDelivery = this.#byDelivery?.fork() ?? null;
     return copy;
   }
@@ -182,6 +210,11 @@ export class StreamGroup {
     return this.#pending;
   }
 
+  /** The pending entries without a consumer, in the order of their release. */
+  get released(): Pick<Tree<Pending>, 'size' | 'at' | 'visit'> {
+    return this.#released ?? NONE_RELEASED;
+  }
+
   /** Calls `visit` for the pending entries, the longest idle first, until it returns false. */
   visitByDelivery(visit: (pending: Pending) => boolean): void {
     const { size } = this.#pending;
@@ -206,10 +239,20 @@ export class StreamGroup {
     meter.work(this.#changeSteps);
     const before = this.#pending.put(pending);
     if (before === undefined) this.owner.groupBytes += PENDING_BYTES;
-    else if (before.consumer !== pending.consumer) this.#ownByName(before.consumer).pending.delete(before);
-    this.#ownByName(pending.consumer).pending.put(pending);
+    else if (before.consumer !== pending.consumer || before.releaseNumber !== pending.releaseNumber)
+      this.#holderOf(before).delete(before);
+    this.#holderOf(pending).put(pending);
     if (before !== undefined) this.#byDelivery?.delete(before);
     this.#byDelivery?.put(pending);
+  }
+
+  /** Makes the entry pending without a consumer, by default as the last of the released entries. */
+  release(id: StreamId, deliveries: Integer, releaseNumber: number = this.#nextReleaseNumber): void {
+    this.assign({ id, consumer: '', deliveredAt: 0, deliveries, releaseNumber });
+  }
+
+  get #nextReleaseNumber(): number {
+    return (this.released.at(this.released.size - 1)?.releaseNumber ?? 0) + 1;
   }
 
   /** Ends the pending state of an entry. Returns false if the entry was not pending. */
@@ -217,7 +260,7 @@ export class StreamGroup {
     meter.work(this.#changeSteps);
     const removed = this.#pending.delete(pendingProbe(id));
     if (removed === undefined) return false;
-    this.#ownByName(removed.consumer).pending.delete(removed);
+    this.#holderOf(removed).delete(removed);
     this.#byDelivery?.delete(removed);
     this.owner.groupBytes -= PENDING_BYTES;
     return true;
@@ -226,6 +269,12 @@ export class StreamGroup {
   /** The steps to change a pending entry in all trees that may hold it. */
   get #changeSteps(): number {
     return 3 * searchSteps(this.#pending.size);
+  }
+
+  /** Returns the writable tree that holds the entry besides `#pending`. */
+  #holderOf(pending: Pending): Tree<Pending> {
+    if (isReleased(pending)) return (this.#released ??= new Tree(byRelease));
+    return this.#ownByName(pending.consumer).pending;
   }
 
   #ownByName(name: string): OwnedConsumer {

@@ -309,7 +309,8 @@ export const group: Group = {
       ...source.options([
         () => ['IDLE', source.pick(['100000', '0', source.integer()])],
         () => ['TIME', source.pick(['1000', source.integer()])],
-        () => ['RETRYCOUNT', source.integer()],
+        // Avoids the largest count, at which kvorum follows Redis 8.8.
+        () => ['RETRYCOUNT', source.integer().replace(/^922337203685477580[67]$/, '9223372036854775000')],
         () => ['FORCE'],
         () => ['FORCE'],
         () => ['JUSTID'],

@@ -635,6 +635,15 @@ describe('XREADGROUP with CLAIM', () => {
     expect(rescuer!.replies).toEqual(['s', '1-0', 'f', 'v', ':5000', ':1']);
   });
 
+  test('claims a released entry without waiting for a timer', () => {
+    apply('XADD s 1 f v', 'XREADGROUP GROUP g first STREAMS s >');
+    const [rescuer] = waiting(CLAIM);
+    pass(50);
+    apply('XNACK s g FAIL IDS 1 1');
+    settle();
+    expect(rescuer!.replies.slice(0, 2)).toEqual(['s', '1-0']);
+  });
+
   test.each(['XACK s g 1', 'XDEL s 1'])('stays blocked after %s', (line) => {
     apply('XADD s 1 f v', 'XREADGROUP GROUP g first STREAMS s >');
     const [rescuer] = waiting(CLAIM);

@@ -411,7 +411,12 @@ class WaitQueues {
       if (text !== null) for (const waiter of queue.waiters) waiter.end({ kind: 'error', text });
       else if (value === undefined || typeOf(value) !== queue.type) continue;
       else if (queue.takes === 'nothing') this.#wakeReaders(queue, key);
-      else wakeFirst(queue, key, quota(queue, value, changes));
+      else {
+        wakeFirst(queue, key, quota(queue, value, changes));
+        // Entries that XNACK has released need not wait for the idle check.
+        if (queue.cancelIdleCheck !== undefined && hasReleasedEntries(value, queue.group))
+          for (const waiter of queue.waiters) if (waiter.claimMs <= this.#store.time) waiter.wake(key);
+      }
     }
   }
 
@@ -698,6 +703,12 @@ function idleSince(value: Value | undefined, group: string): number {
       return since === Infinity;
     });
   return since;
+}
+
+function hasReleasedEntries(value: Value, group: string): boolean {
+  return (
+    value instanceof Stream && (value.group(group)?.released.size ?? 0) > 0 && idleSince(value, group) === 0
+  );
 }
 
 /** Returns how many consumers of the queue the value may be able to serve. */
