@@ -9,6 +9,11 @@ const DIFFERENCES: readonly ((name: string, args: readonly string[]) => boolean)
     /^z(?:count|(?:rev)?range|remrangebyscore)/.test(name) && args.some((arg) => /^\(?(?: |0x)/.test(arg)),
   // The keys of a PFMERGE without sources, which Redis overlooks.
   (name, args) => name === 'command' && args.length === 4 && args[2] === 'pfmerge',
+  // ACL rules that deny an unknown name. An inserted negative number is one too.
+  (name, args) =>
+    name === 'acl' &&
+    /^setuser$/i.test(args[1] ?? '') &&
+    args.some((arg) => /(?:^|[( ])-(?:\S*nope|\d|inf)/i.test(arg)),
   // An index that overflows in Redis.
   (name, args) => name === 'lset' && args[2] === '9223372036854775807',
   // FUNCTION RESTORE of a payload whose checksum is 0.

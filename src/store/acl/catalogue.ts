@@ -76,6 +76,7 @@ export class Catalogue {
   /** Returns what is wrong with a rule about commands (`+…` or `-…`); null if the rule is valid. */
   problemOf(rule: string): RuleProblem | null {
     const about = rule.slice(1).toLowerCase();
+    if (rule.startsWith('-') && this.#mayExistElsewhere(about)) return null;
     if (about.startsWith('@'))
       return about === '@all' || this.#categories.has(about.slice(1)) ? null : 'unknown';
     const bar = about.lastIndexOf('|');
@@ -85,5 +86,18 @@ export class Catalogue {
     if (command.isSubcommand) return 'firstArgument';
     if (bar === about.length - 1) return 'syntax';
     return command.subcommands.length === 0 || this.#byName.has(about) ? null : 'unknown';
+  }
+
+  /**
+   * Whether another server or a later release may have this command, subcommand or category. A rule that
+   * denies it is stored, and applies once it exists. `-select|1` is excluded: it would seem to deny a call
+   * that works.
+   */
+  #mayExistElsewhere(name: string): boolean {
+    if (!/^(?:@|[\w.:-]+\|)?[\w.:-]+$/.test(name)) return false;
+    const [container = '', subcommand] = name.split('|');
+    const known = this.#byName.get(container);
+    if (subcommand === undefined || known === undefined) return true;
+    return known.subcommands.length > 0 || known.spec.absent === true;
   }
 }

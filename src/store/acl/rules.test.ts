@@ -187,6 +187,16 @@ describe('rules', () => {
     expect(problems('+xgroup|create|x')).toEqual(['firstArgument']);
   });
 
+  test('a rule may deny an unknown name, and applies in a release that has it', () => {
+    for (const rule of ['-vadd', '-@array', '-FT.SEARCH', '-xgroup|nope', '-hotkeys|get'])
+      expect(catalogue.problemOf(rule), rule).toBeNull();
+    for (const rule of ['-', '-@', '-a b', '-a)', '-xgroup|', '-xgroup|create|x'])
+      expect(catalogue.problemOf(rule), rule).toBe('unknown');
+    const later = new Catalogue(['vadd', 'vsim'].map((name) => ({ ...catalogue.named('get')!.spec, name })));
+    const [stored] = UserRules.decode(userOf('+@all', '-vadd').encode()).selectors;
+    expect([...new Allowed(later, stored.commands.values()).bits]).toEqual([0, 1]);
+  });
+
   test('passwords form a set, which nopass clears', () => {
     const other = 'b'.repeat(64);
     const user = userOf(`#${HASH}`, `#${other}`, `#${HASH}`);

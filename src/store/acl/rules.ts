@@ -8,8 +8,8 @@
  * overrides are dropped.
  *
  * This file therefore does not validate command names. `permissions.ts` interprets them, and the node that
- * receives the request rejects unknown names before they reach the log. That node also hashes plaintext
- * passwords.
+ * receives the request rejects a grant of an unknown name before it reaches the log. That node also hashes
+ * plaintext passwords.
  */
 import { cString } from '../base/c-string.ts';
 import { splitWords } from '../base/split-words.ts';
