@@ -12,6 +12,7 @@ import { readFormat } from '../formats/formats.ts';
 import { CorruptFile, FileError, UnreadableFile } from '../formats/input.ts';
 import { described, type CommandCheck, checkOwnCommand, strayWord } from '../formats/replay/checks.ts';
 import { type Choice, DatabaseChoice } from '../formats/replay/databases.ts';
+import { DeletedPending } from '../formats/replay/deleted-pending.ts';
 import { PostponedExpiries, RELEASING } from '../formats/replay/postponed-expiries.ts';
 import { isAlreadyRecorded, ProducerReplay } from '../formats/replay/producers.ts';
 import { bySlot } from '../formats/replay/slots.ts';
@@ -316,6 +317,7 @@ class Pass {
   readonly #abilities: TargetCapabilities;
   readonly #trial: DryRun | null;
   readonly #producers: ProducerReplay;
+  readonly #deletedPending = new DeletedPending();
 
   constructor(source: Source, { database, toDatabase, lossy }: Taking, abilities: TargetCapabilities) {
     this.databases = new DatabaseChoice(database, toDatabase);
@@ -362,6 +364,8 @@ class Pass {
     const placed = this.databases.place({ ...read, args: inUsualForm(read.args, this.appendOnly) });
     if (placed === null) return;
     if (typeof placed === 'string') return leaveOut(`${described(read.args)}, which ${placed}`, offset);
+    const warning = this.appendOnly && reading.check ? this.#deletedPending.warningFor(read.args) : null;
+    if (warning !== null) reading.warn?.(warning, offset);
     const trial = this.appendOnly ? null : this.#trial;
     for (const usual of this.#producers.commandsFor(placed.args, offset, reading))
       for (const args of this.#abilities.bySlot === true
