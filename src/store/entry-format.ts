@@ -84,6 +84,8 @@ export const FORMAT_OF = {
   boundedIncrements: 10,
   /** XNACK. RESTORE keeps entries released, and a delivery count stays at its maximum. */
   releasedEntries: 10,
+  /** RESTORE caps the expiry times of hash fields at the latest one that HPEXPIREAT accepts. */
+  cappedFieldExpiry: 10,
   /** A proxy can ask the leader how many nodes have an entry. */
   replicaCounts: 10,
   /** The leader hands back forwarded requests that have large replies before a write, or wait for a slice. */

@@ -3,6 +3,7 @@
  * or that only the newest servers accept.
  */
 import { withFieldsLast } from '../../store/commands/hash-expiry.ts';
+import { EXPIRY_MAX } from '../../store/types/hash.ts';
 import type { Command } from '../commands.ts';
 
 /**
@@ -21,9 +22,20 @@ export function inUsualForm(args: Command, isLogged: boolean): Command {
       return isLogged ? withoutInvalidConditions(args) : args;
     case 'MSETEX':
       return withOneExpiry(args);
+    // Servers log all other ways to set the expiry time of a field as one of these.
+    case 'HPEXPIREAT':
+    case 'HSETEX':
+      return isLogged ? withCappedExpiry(withFieldsLast(args)) : withFieldsLast(args);
     default:
       return withFieldsLast(args);
   }
+}
+
+/** Valkey accepts later expiry times for hash fields than Redis and kvorum do. */
+function withCappedExpiry(args: Command): Command {
+  const end = args.findIndex((arg, at) => at > 1 && /^fields$/i.test(arg));
+  // The time is the only number between the key and FIELDS.
+  return args.map((arg, at) => (at > 1 && at < end && Number(arg) > EXPIRY_MAX ? String(EXPIRY_MAX) : arg));
 }
 
 /** Of a repeated expiry option of MSETEX, servers use and rewrite only the last. They may also keep EXAT. */

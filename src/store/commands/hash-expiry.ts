@@ -19,7 +19,7 @@ import {
 import { commandsOf, type DataRow } from './rows.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
-import { type Field, Hash } from '../types/hash.ts';
+import { EXPIRY_MAX, type Field, Hash } from '../types/hash.ts';
 import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { integerArgument, optionAmong, OptionReader } from './option-reader.ts';
 
@@ -29,9 +29,6 @@ const NO_EXPIRY = -1;
 const CONDITION_NOT_MET = 0;
 const DONE = 1;
 const DELETED = 2;
-
-/** Latest expiry time that Redis accepts, as Unix time in milliseconds: the year 4199. */
-const EXPIRY_MAX: number = 2 ** 46 - 1;
 
 const NO_FIELDS_WORD = 'ERR Mandatory argument FIELDS is missing or not at the right position';
 const COUNT_MISMATCH = 'ERR The `numfields` parameter must match the number of arguments';

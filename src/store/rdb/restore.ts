@@ -8,7 +8,7 @@ import { FormatError } from '../base/bytes.ts';
 import { parseDouble } from '../base/double.ts';
 import { clampInteger, parseInteger } from '../base/integer.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
-import { type Field, Hash } from '../types/hash.ts';
+import { EXPIRY_MAX, type Field, Hash } from '../types/hash.ts';
 import { List } from '../types/list.ts';
 import { MemberSet } from '../types/set.ts';
 import { type Member, SortedSet } from '../types/sorted-set.ts';
@@ -238,7 +238,9 @@ function putWithExpiry(
 ): void {
   if (expiresAt !== null && (!Number.isSafeInteger(expiresAt) || expiresAt <= 0))
     reader.fail(`corrupt hash: invalid expiry time ${expiresAt}`);
-  if (hash.put(name, value, expiresAt) !== undefined) reader.flaw('a repeated field');
+  // Valkey allows later times, which neither Redis nor the commands of kvorum accept.
+  const isCapped = (expiresAt ?? 0) > EXPIRY_MAX && reader.format >= FORMAT_OF.cappedFieldExpiry;
+  if (hash.put(name, value, isCapped ? EXPIRY_MAX : expiresAt) !== undefined) reader.flaw('a repeated field');
 }
 
 // --- Sorted sets -------------------------------------------------------------------------------------------

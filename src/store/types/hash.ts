@@ -24,6 +24,9 @@ import { Tree } from '../base/tree.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { searchSteps } from '../base/steps.ts';
 
+/** Latest expiry time of a field that Redis accepts, as Unix time in milliseconds: the year 4199. */
+export const EXPIRY_MAX: number = 2 ** 46 - 1;
+
 /** Limits above which Redis converts a hash from a listpack, and kvorum from a small table to a large one. */
 const LISTPACK_FIELDS_MAX = 512;
 const LISTPACK_BYTES_MAX = 64;
