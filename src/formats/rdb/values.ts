@@ -70,7 +70,10 @@ export function decode(key: string, dump: Buffer): Decoded {
 function unsupportedType(dump: Buffer): string | null {
   const [kind = 0] = dump;
   const version = versionOf(dump);
-  if (kind === KIND.module) return `belongs to the module ${moduleIn(dump.subarray(1))}`;
+  if (kind === KIND.module) {
+    const name = moduleIn(dump.subarray(1));
+    return name === 'vectorset' ? 'is a vector set of Redis 8' : `belongs to the module ${name}`;
+  }
   if (kind === ARRAY && version < VERSION_VALKEY) return 'is an array of Redis 8.8';
   if (kind === CRON_JOB) return 'is a cron job of KeyDB';
   const known = isKnownVersion(version) && extentOf(kind, version) !== undefined;

@@ -46,7 +46,13 @@ export const strayWord: CommandCheck = ([name = '', , , option]) =>
     ? null
     : `has no option ${quoted(option)} (a value with spaces needs straight quotes)`;
 
+/** The writes to the types of Redis 8 that kvorum does not have. */
+const ARRAY_WRITE = /^ar(?:m?set|insert|ring|seek|del|delrange)$/i;
+const VECTOR_SET_WRITE = /^v(?:add|rem|setattr)$/i;
+
 /** Returns the name and the first argument of a command, for messages. */
 export function described([name = '', first]: Command): string {
+  const type = ARRAY_WRITE.test(name) ? 'array' : VECTOR_SET_WRITE.test(name) ? 'vector set' : null;
+  if (type !== null && first !== undefined) return `${name} on the ${type} ${quoted(first)}`;
   return `${/^[\w.|-]{1,64}$/.test(name) ? name : quoted(name)}${first === undefined ? '' : ` ${quoted(first)}`}`;
 }
