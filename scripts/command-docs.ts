@@ -128,7 +128,7 @@ XCFGSET orders IDMP-DURATION 600          # OK
 - As in Redis, the age of a message is computed from the timestamp in its entry ID. With IDs in the future, as above, it is remembered for longer.
 - A message takes about 256 bytes plus its IDs. Each \`XADD\` to the stream frees up to eight expired messages.
 - Snapshots, backups, slot migrations, \`COPY\` and [imports](../operations/formats.md#idempotent-producers) preserve the messages and the limits.
-  \`DUMP\`, \`RESTORE\` and exports do not.
+  \`DUMP\`, \`RESTORE\` and exports to files do not. A live export does, if Redis has \`XIDMPRECORD\`.
 
 ### Counters with bounds
 

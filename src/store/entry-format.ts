@@ -88,6 +88,8 @@ export const FORMAT_OF = {
   cappedFieldExpiry: 10,
   /** A proxy can ask the leader how many nodes have an entry. */
   replicaCounts: 10,
+  /** KVORUM.PRODUCERS. */
+  producerLists: 10,
   /** The leader hands back forwarded requests that have large replies before a write, or wait for a slice. */
   leaderSplitsGroups: 10,
   /** An idempotent write whose key may have been evicted is rejected. */

@@ -47,6 +47,7 @@ const others: Group = {
     (source) => ['SETEX', source.key(), seconds(source), source.value()],
     (source) => ['PSETEX', source.key(), milliseconds(source), source.value()],
     (source) => ['GETSET', source.key(), source.value()],
+    (source) => ['KVORUM.PRODUCERS', source.key(), source.integer(), source.integer()],
     (source) => ['GETDEL', source.key()],
     (source) => ['MSETNX', ...source.some(() => [source.key(), source.value()])],
     (source) => [source.pick(['MGET', 'TOUCH', 'UNLINK', 'DELETE']), ...source.some(() => source.key())],

@@ -1,13 +1,16 @@
-/** Idempotent stream producers: XCFGSET, XIDMPRECORD, and the IDMP and IDMPAUTO options of XADD. */
+/**
+ * Idempotent stream producers: XCFGSET, XIDMPRECORD, KVORUM.PRODUCERS, and the IDMP and IDMPAUTO options of
+ * XADD.
+ */
 import { compare } from '../base/compare.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import type { DataCommand, Run } from '../command.ts';
-import { clockTimeOf, type Context, entryAs } from '../context.ts';
+import { clockTimeOf, type Context, entryAs, readAs } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { NO_SUCH_KEY, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { sha1OfAll } from '../scripts/sha1.ts';
-import { parseId, type StreamId } from '../types/stream-id.ts';
+import { formatId, parseId, type StreamId } from '../types/stream-id.ts';
 import {
   type Message,
   SECONDS_DEFAULT,
@@ -17,7 +20,7 @@ import {
   StreamProducers,
 } from '../types/stream-producers.ts';
 import { Stream } from '../types/stream.ts';
-import { OptionReader } from './option-reader.ts';
+import { clampedArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { INVALID_ID } from './stream-arguments.ts';
 
@@ -114,6 +117,23 @@ const runXidmprecord: Run = (context, args, reply) => {
   reply.ok();
 };
 
+/** Bounds the work of one call of KVORUM.PRODUCERS. */
+const LISTED_MESSAGES_MAX = 100;
+
+/** Includes expired messages, so that offsets change only when the stream does. */
+const runProducers: Run = (context, args, reply) => {
+  const [offset, count] = [clampedArgument(args[2]), clampedArgument(args[3])];
+  if (offset < 0 || count < 0) rejectWith('ERR the offset and the count must not be negative');
+  const messages = readAs(context, args[1] ?? '', Stream)?.producers?.messages;
+  if (messages === undefined || offset >= messages.size || count === 0) return reply.array(0);
+  const length = Math.min(count, LISTED_MESSAGES_MAX, messages.size - offset);
+  reply.array(length);
+  messages.visit(offset, offset + length, ({ producer, name, id }) => {
+    reply.array(3);
+    for (const text of [producer, name, formatId(id)]) reply.bulk(text);
+  });
+};
+
 const shared = { keyUse: 'RW update', clusterVersion: FORMAT_OF.redis8, since: '8.6.0' } as const;
 
 export const streamProducerCommands: readonly DataCommand[] = commandsOf('stream', [
@@ -138,5 +158,17 @@ export const streamProducerCommands: readonly DataCommand[] = commandsOf('stream
     summary: 'Records the idempotent ID of an existing entry, as the append-only files of Redis do',
     complexity: 'O(log N)',
     run: runXidmprecord,
+  },
+  {
+    name: 'kvorum.producers',
+    arity: 4,
+    flags: ['readonly', 'fast', 'noscript'],
+    clusterVersion: FORMAT_OF.producerLists,
+    since: '7.0.0',
+    usage: '<key> <offset> <count>',
+    summary:
+      'Returns up to 100 idempotent IDs of a stream as arguments for XIDMPRECORD, the oldest first; some may have expired',
+    complexity: 'O(log N)',
+    run: runProducers,
   },
 ]);

@@ -81,7 +81,7 @@ export class StreamProducers {
   }
 
   /** All messages, expired or not, the oldest first. */
-  get messages(): Pick<Tree<Message>, 'size' | 'at'> {
+  get messages(): Pick<Tree<Message>, 'size' | 'at' | 'visit'> {
     return this.#byAge;
   }
 
