@@ -5,16 +5,12 @@
 import { doubleText } from '../store/base/double.ts';
 import { valueOf } from '../store/rdb/restore.ts';
 import { BloomFilter } from '../store/types/bloom.ts';
-import { Hash } from '../store/types/hash.ts';
-import { List } from '../store/types/list.ts';
-import { MemberSet } from '../store/types/set.ts';
-import { SortedSet } from '../store/types/sorted-set.ts';
 import { Stream } from '../store/types/stream.ts';
-import { formatId, MAX_ID, type StreamId } from '../store/types/stream-id.ts';
-import { type Message, SECONDS_DEFAULT, SIZE_DEFAULT } from '../store/types/stream-producers.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
 import { dataCommandOf } from '../store/table.ts';
 import { isSeparable } from '../store/slots/split.ts';
+import { clampFieldExpiry, metadataOf, piecesOf, STRING_CHUNK_BYTES, type ValuePiece } from './pieces.ts';
+import { producerCommands, StreamRebuilder } from './stream-commands.ts';
 
 export type Command = readonly string[];
 
@@ -24,8 +20,6 @@ export type Command = readonly string[];
  */
 const ELEMENTS_MAX = 64;
 const CHUNK_BYTES = 64 * 1024;
-/** A longer string is written in chunks of this size. */
-const STRING_CHUNK_BYTES: number = 4 * 1024 * 1024;
 /** A larger value is rebuilt by several commands, each of which is a small request. */
 export const LARGE_BYTES: number = 8 * 1024 * 1024;
 
@@ -46,98 +40,63 @@ export function* commandsOf(key: string, dump: string, expiresAt: number | null)
  * type.
  */
 export function addingCommands(key: string, value: Value): Iterable<Command> | null {
-  if (isString(value)) return stringCommands(key, textOf(value), null);
-  const elements: string[] = [];
-  if (value instanceof List) {
-    value.visit(0, value.size, (element) => void elements.push(element));
-    return inChunks(['RPUSH', key], elements, 1);
-  }
-  if (value instanceof MemberSet) {
-    value.visit((name) => void elements.push(name));
-    return inChunks(['SADD', key], elements, 1);
-  }
-  if (value instanceof SortedSet) {
-    value.visit(
-      { from: 0, to: value.size },
-      ({ name, score }) => void elements.push(doubleText(score), name),
-    );
-    return inChunks(['ZADD', key], elements, 2);
-  }
-  if (value instanceof Hash) return hashCommands(key, value);
-  if (value instanceof Stream) return streamCommands(key, value);
-  return value instanceof BloomFilter ? bloomCommands(key, value) : null;
+  const pieces = piecesOf(value);
+  return pieces === null ? null : rebuilding(key, pieces);
 }
 
-function* hashCommands(key: string, hash: Hash): Generator<Command> {
-  const fields: string[] = [];
-  const deadlines: Command[] = [];
-  hash.visit(0, ({ name, value, expiresAt }) => {
-    fields.push(name, value);
-    if (expiresAt !== null) deadlines.push(['HPEXPIREAT', key, String(expiresAt), 'FIELDS', '1', name]);
-  });
-  yield* inChunks(['HSET', key], fields, 2);
-  yield* deadlines;
+function* rebuilding(key: string, pieces: Iterable<ValuePiece>): Generator<Command> {
+  const rebuilder = new Rebuilder(key);
+  for (const piece of pieces) yield* rebuilder.add(piece);
+  yield* rebuilder.end();
 }
 
-/**
- * Yields the commands that rebuild a stream. They preserve everything except the times at which consumers
- * were last seen.
- */
-function* streamCommands(key: string, stream: Stream): Generator<Command> {
-  const first = stream.size === 0 ? MAX_ID : stream.firstId;
-  const groups: Command[] = [];
-  // These come after XSETID, because ENTRIESREAD is capped at the number of added entries.
-  const positions: Command[] = [];
-  // XCLAIM and XIDMPRECORD need their entry, so a deleted one is added temporarily.
-  const gone = new Set<StreamId>(messagesOf(stream).flatMap(({ id }) => (stream.has(id) ? [] : [id])));
-  stream.groups.visit(0, stream.groups.size, ({ name, lastId, entriesRead, consumers, pending }) => {
-    groups.push(['XGROUP', 'CREATE', key, name, '0']);
-    positions.push(['XGROUP', 'SETID', key, name, formatId(lastId), 'ENTRIESREAD', String(entriesRead)]);
-    consumers.visit(
-      0,
-      consumers.size,
-      (each) => void groups.push(['XGROUP', 'CREATECONSUMER', key, name, each.name]),
-    );
-    pending.visit(0, pending.size, ({ id, consumer, deliveredAt, deliveries }) => {
-      if (!stream.has(id)) gone.add(id);
-      const delivery = ['TIME', String(deliveredAt), 'RETRYCOUNT', String(deliveries), 'JUSTID', 'FORCE'];
-      groups.push(['XCLAIM', key, name, consumer, '0', formatId(id), ...delivery]);
-    });
-  });
-  if (stream.size + gone.size === 0) yield ['XADD', key, 'MAXLEN', '0', '0-1', '', ''];
-  // The lowest id is last.
-  const placeholders = [...gone].sort().reverse();
-  for (let node = 0; node < stream.nodes.size; node++) {
-    for (const { id, fields, values } of stream.nodes.at(node)?.entries.slice() ?? []) {
-      while ((placeholders.at(-1) ?? MAX_ID) < id)
-        yield ['XADD', key, formatId(placeholders.pop() ?? MAX_ID), '', ''];
-      yield ['XADD', key, formatId(id), ...fields.flatMap((field, at) => [field, values[at] ?? ''])];
+/** Turns the pieces of one value into commands. */
+export class Rebuilder {
+  readonly #key: string;
+  #stream: StreamRebuilder | null = null;
+
+  constructor(key: string) {
+    this.#key = key;
+  }
+
+  *add(piece: ValuePiece): Generator<Command> {
+    const key = this.#key;
+    switch (piece.kind) {
+      case 'string':
+        return yield* piece.isFirst ? stringCommands(key, piece.text, null) : [['APPEND', key, piece.text]];
+      case 'list':
+        return yield* inChunks(['RPUSH', key], piece.elements, 1);
+      case 'set':
+        return yield* inChunks(['SADD', key], piece.elements, 1);
+      case 'zset':
+        return yield* inChunks(
+          ['ZADD', key],
+          piece.members.flatMap(({ name, score }) => [doubleText(score), name]),
+          2,
+        );
+      case 'hash':
+        yield* inChunks(
+          ['HSET', key],
+          piece.fields.flatMap(({ name, value }) => [name, value]),
+          2,
+        );
+        for (const { name, expiresAt } of piece.fields)
+          if (expiresAt !== null)
+            yield ['HPEXPIREAT', key, String(clampFieldExpiry(expiresAt)), 'FIELDS', '1', name];
+        return;
+      case 'stream':
+        this.#stream = new StreamRebuilder(key, piece.metadata);
+        return;
+      case 'entries':
+        return yield* this.#stream?.add(piece.entries) ?? [];
+      case 'bloom':
+        yield ['BF.LOADCHUNK', key, String(piece.iterator), piece.bytes];
     }
   }
-  for (const id of placeholders.reverse()) yield ['XADD', key, formatId(id), '', ''];
-  const added = ['ENTRIESADDED', String(stream.entriesAdded), 'MAXDELETEDID', formatId(stream.maxDeletedId)];
-  yield* groups;
-  yield* producerCommands(key, stream);
-  // Unlike XDEL, XTRIM does not change the highest deleted id.
-  if (gone.size > 0) yield ['XTRIM', key, 'MINID', formatId(first)];
-  yield* inChunks(['XDEL', key], [...gone].filter((id) => id > first).map(formatId), 1);
-  yield ['XSETID', key, formatId(stream.lastId), ...added];
-  yield* positions;
-}
 
-function messagesOf({ producers }: Stream): Message[] {
-  return Array.from(
-    { length: producers?.messages.size ?? 0 },
-    (_, at) => producers?.messages.at(at) ?? [],
-  ).flat();
-}
-
-function* producerCommands(key: string, stream: Stream): Generator<Command> {
-  const { seconds = SECONDS_DEFAULT, sizeMax = SIZE_DEFAULT } = stream.producers ?? {};
-  if (seconds !== SECONDS_DEFAULT || sizeMax !== SIZE_DEFAULT)
-    yield ['XCFGSET', key, 'IDMP-DURATION', String(seconds), 'IDMP-MAXSIZE', String(sizeMax)];
-  for (const { producer, name, id } of messagesOf(stream))
-    yield ['XIDMPRECORD', key, producer, name, formatId(id)];
+  end(): Iterable<Command> {
+    return this.#stream?.end() ?? [];
+  }
 }
 
 /**
@@ -148,22 +107,13 @@ export function* withProducers(restore: Command, value: Value): Generator<Comman
   const [, key = '', ttl = '0', , ...options] = restore;
   // The key must not expire before its last command.
   yield restore.with(2, '0');
-  if (messagesOf(value).every(({ id }) => value.has(id))) yield* producerCommands(key, value);
+  const metadata = metadataOf(value);
+  if (metadata.messages.every(({ id }) => value.has(id))) yield* producerCommands(key, metadata);
   else {
     yield ['DEL', key];
-    yield* streamCommands(key, value);
+    yield* addingCommands(key, value) ?? [];
   }
   if (ttl !== '0') yield [options.some((word) => /^absttl$/i.test(word)) ? 'PEXPIREAT' : 'PEXPIRE', key, ttl];
-}
-
-function* bloomCommands(key: string, filter: BloomFilter): Generator<Command> {
-  yield ['BF.LOADCHUNK', key, '1', filter.header().toString('latin1')];
-  for (let at = 0; ; ) {
-    const bytes = filter.dump(at, STRING_CHUNK_BYTES);
-    if (bytes === null) return;
-    at += bytes.length;
-    yield ['BF.LOADCHUNK', key, String(at + 1), bytes];
-  }
 }
 
 /** Returns the size of a command in RESP, in bytes. */

@@ -39,7 +39,13 @@ const ONE_STRING = [
   KIND.setListpack,
   KIND.hashAbsoluteListpack,
 ];
-const STREAMS = [KIND.stream1, KIND.stream2, KIND.stream3, KIND.stream4, KIND.stream5];
+export const STREAMS: readonly number[] = [
+  KIND.stream1,
+  KIND.stream2,
+  KIND.stream3,
+  KIND.stream4,
+  KIND.stream5,
+];
 
 const EXTENTS = new Map<number, Extent>([
   ...ONE_STRING.map((kind): [number, Extent] => [kind, { head: (cursor) => skipString(cursor, 'a value') }]),
