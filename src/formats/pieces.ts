@@ -3,9 +3,8 @@
  * pieces end affects neither the value that they rebuild nor its fingerprint.
  */
 import type { Integer } from '../store/base/integer.ts';
-import { EXPIRY_MAX } from '../store/commands/hash-expiry.ts';
 import { BloomFilter } from '../store/types/bloom.ts';
-import { type Field, Hash } from '../store/types/hash.ts';
+import { EXPIRY_MAX, type Field, Hash } from '../store/types/hash.ts';
 import { List } from '../store/types/list.ts';
 import { MemberSet } from '../store/types/set.ts';
 import { SortedSet } from '../store/types/sorted-set.ts';

@@ -6,15 +6,21 @@
  * briefly, because a key may change faster than the lag.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ReplyError } from '../../resp-client/replies.ts';
-import type { DataSet } from './data-set.ts';
-import { differences, type Fingerprints, fingerprintsOf } from './differences.ts';
-import { differenceOf } from '../../formats/fingerprint.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { type DataSet, librariesAt } from './data-set.ts';
+import { differences, fingerprintsOf } from './differences.ts';
+import { differenceOf, type Fingerprint } from './fingerprint.ts';
+import { isStagingKey } from './staging-keys.ts';
 import { formatCount, type Note } from '../reporter.ts';
 
 const ROUNDS = 3;
-/** Keys that are read again together, and the differences after which the comparison ends. */
-const SUSPECTS_MAX = 1000;
+const ROUNDS_MAX = 16;
+/** The comparison ends after this many differences in keys that are not changing. */
+const DIFFERENCES_MAX = 1000;
+/** Keys that are read again together. Each round waits for the copier, so batches grow up to this size. */
+const SUSPECTS_MAX = 32_000;
+/** The first distance of the horizon: see `fingerprint.ts`. */
+const HORIZON_MS = 250;
 const PAUSES_MS: readonly number[] = [100, 400];
 
 export interface Suspect {
@@ -33,6 +39,7 @@ export interface Sides {
 }
 
 export interface Comparison {
+  /** The number of keys that either side has. */
   readonly count: number;
   /** The number of keys that differed at first. */
   readonly reread: number;
@@ -45,28 +52,66 @@ export interface Comparison {
 
 /** Pauses no writes. `advance`: called with the number of keys in each page. */
 export async function compare(sides: Sides, advance: (keys: number) => void): Promise<Comparison> {
-  const { source, target } = sides;
-  let [count, reread, isComplete] = [0, 0, true];
-  let [pending, left]: [Suspect[], Suspect[]] = [[], []];
+  let [count, reread, different] = [0, 0, 0];
+  /** For each suspect, whether `count` includes it. */
+  const pending = new Map<Suspect, boolean>();
+  const left = new Map<string, Suspect>();
   const settle = async (): Promise<void> => {
-    reread += pending.length;
-    for (let round = 0; round < ROUNDS; round++) pending = await readAgain(sides, pending, sides.catchUp);
-    left.push(...pending.splice(0));
-  };
-    for await (const page of differences(source, target)) {
-      const { database, keys } = page;
-      count += page.count;
-      advance(page.count);
-      pending.push(...keys.map((key) => ({ database, key, difference: '', isChanging: false })));
-      if (pending.length >= SUSPECTS_MAX) await settle();
-      isComplete = left.length < SUSPECTS_MAX;
-      if (!isComplete) break;
+    reread += pending.size;
+    for (const suspect of await readInRounds(sides, [...pending.keys()])) {
+      const name = `${suspect.database} ${suspect.key}`;
+      if (left.has(name)) continue;
+      left.set(name, suspect);
+      if (pending.get(suspect) === false) count++;
+      if (!suspect.isChanging) different++;
     }
-    await settle();
-  left = [...new Map(left.map((each) => [`${each.database} ${each.key}`, each])).values()];
-  const [ours, theirs] = await Promise.all([source.libraries(), target.libraries()]);
-  const librariesDiffer = JSON.stringify(ours) !== JSON.stringify(theirs);
-  return { count, reread, isComplete, librariesDiffer, suspects: left };
+    pending.clear();
+  };
+  for await (const page of differences(sides.source, sides.target)) {
+    count += page.count;
+    advance(page.count);
+    for (const key of page.keys)
+      if (page.count > 0 || sides.catchUp === null || !isStagingKey(key))
+        pending.set({ database: page.database, key, difference: '', isChanging: false }, page.count > 0);
+    if (pending.size >= Math.min(DIFFERENCES_MAX + reread, SUSPECTS_MAX)) await settle();
+    if (different >= DIFFERENCES_MAX) break;
+  }
+  const isComplete = different < DIFFERENCES_MAX;
+  await settle();
+  return {
+    count,
+    reread,
+    isComplete,
+    librariesDiffer: await librariesDiffer(sides),
+    suspects: [...left.values()],
+  };
+}
+
+/** Whether any primary of the target has other libraries than all those of the source. */
+async function librariesDiffer({ source, target, catchUp }: Sides): Promise<boolean> {
+  for (let round = 0; round < ROUNDS; round++) {
+    const expected = await source.libraries();
+    if (round > 0) await catchUp?.();
+    const found = await Promise.all(target.parts.map(({ ask }) => librariesAt(ask)));
+    if (found.every((libraries) => isDeepStrictEqual(libraries, expected))) return false;
+  }
+  return true;
+}
+
+/**
+ * A key that alternates between two values, such as a lock, can look unchanged in several rounds. So the keys
+ * that look unchanged are read until their number stops falling.
+ */
+async function readInRounds(sides: Sides, suspects: readonly Suspect[]): Promise<Suspect[]> {
+  const unchanged = (some: readonly Suspect[]): Suspect[] => some.filter(({ isChanging }) => !isChanging);
+  let left = [...suspects];
+  for (let round = 0, quiet = 0; round < ROUNDS_MAX && quiet < ROUNDS; round++) {
+    const before = unchanged(left);
+    const skipped = round < ROUNDS ? [] : left.filter(({ isChanging }) => isChanging);
+    left = [...skipped, ...(await readAgain(sides, round < ROUNDS ? left : before, sides.catchUp))];
+    quiet = unchanged(left).length < before.length ? 0 : quiet + 1;
+  }
+  return left;
 }
 
 /** Returns the suspects that still differ. `wait`: called between the reads of the source and the target. */
@@ -75,42 +120,61 @@ export async function readAgain(
   suspects: readonly Suspect[],
   wait: (() => Promise<void>) | null,
 ): Promise<Suspect[]> {
-  if (suspects.length === 0) return [];
-  const read = async (data: DataSet): Promise<Map<number, Fingerprints>> => {
-    const found = new Map<number, Fingerprints>();
-    for (const [database, some] of Map.groupBy(suspects, (each) => each.database))
-      found.set(
-        database,
-        await fingerprintsOf(
-          data,
-          database,
-          some.map(({ key }) => key),
-        ),
-      );
-    return found;
-  };
-  const before = await read(source);
-  await wait?.();
-  const reads = [before, await read(target), await read(source)];
-  return suspects.filter((suspect) => {
-    const [first, copied, last] = reads.map((found) => found.get(suspect.database)?.get(suspect.key));
-    const difference = differenceOf(last, copied, [source.name, target.name]);
-    suspect.difference = difference ?? '';
-    suspect.isChanging ||= differenceOf(first, last) !== null;
-    return difference !== null && differenceOf(first, copied) !== null;
-  });
+  const time = async (): Promise<number> => Math.max(...(await Promise.all([source.time(), target.time()])));
+  const different: Suspect[] = [];
+  for (let [open, aheadMs] = [suspects, HORIZON_MS]; open.length > 0; ) {
+    const startedAt = await time();
+    const horizon = startedAt + aheadMs;
+    const before = await read(source, open, horizon);
+    await wait?.();
+    const copies = await read(target, open, horizon);
+    const unequal = open.filter((suspect) => differenceOf(before.get(suspect), copies.get(suspect)) !== null);
+    const after = await read(source, unequal, horizon);
+    const endedAt = await time();
+    // If the reads have passed the horizon, an expiry may explain a difference.
+    const expired: Suspect[] = [];
+    for (const suspect of unequal) {
+      const found = [before, copies, after].map((each) => each.get(suspect));
+      const [first, copied, last] = found;
+      const difference = differenceOf(last, copied, [source.name, target.name]);
+      if (difference === null) continue;
+      if (found.some((each) => each !== undefined && each.nextExpiry <= endedAt + each.toleranceMs))
+        expired.push(suspect);
+      else {
+        suspect.difference = difference;
+        suspect.isChanging ||= differenceOf(first, last) !== null;
+        different.push(suspect);
+      }
+    }
+    [open, aheadMs] = [expired, 2 * Math.max(aheadMs, endedAt - startedAt)];
+  }
+  return different;
+}
+
+async function read(
+  data: DataSet,
+  suspects: readonly Suspect[],
+  horizon: number,
+): Promise<Map<Suspect, Fingerprint | undefined>> {
+  const found = new Map<Suspect, Fingerprint | undefined>();
+  for (const [database, some] of Map.groupBy(suspects, (each) => each.database)) {
+    const keys = some.map(({ key }) => key);
+    const fingerprints = await fingerprintsOf(data, database, keys, horizon);
+    for (const suspect of some) found.set(suspect, fingerprints.get(suspect.key));
+  }
+  return found;
 }
 
 /** The pause is left to expire, because CLIENT UNPAUSE would also end that of a cutover. */
-export async function readPaused(sides: Sides, suspects: readonly Suspect[], note: Note): Promise<readonly Suspect[]> {
+export async function readPaused(
+  sides: Sides,
+  suspects: readonly Suspect[],
+  note: Note,
+): Promise<readonly Suspect[]> {
   let left = suspects;
   for (const ms of PAUSES_MS) {
-    if (left.length === 0) break;
+    if (left.length === 0 || !(await sides.source.pauseWrites(ms))) break;
     const end = performance.now() + ms;
-    const replies = await Promise.all(
-      sides.source.parts.map(({ ask }) => ask([['CLIENT', 'PAUSE', String(ms), 'WRITE']])),
-    );
-    if (replies.flat().some((reply) => reply instanceof ReplyError)) break;
     note(
       `paused the writes of ${sides.source.name} for ${ms} ms to compare ${formatCount(left.length)} keys`,
     );
@@ -118,4 +182,3 @@ export async function readPaused(sides: Sides, suspects: readonly Suspect[], not
   }
   return left;
 }
-

@@ -1,12 +1,21 @@
 /** Reads the keys of Redis or of the cluster by value, for the comparison and for copies by value. */
-import type { Command } from '../../formats/commands.ts';
-import type { Dump } from '../../formats/format.ts';
+import { type Command, LARGE_BYTES, restoreCommand } from '../../formats/commands.ts';
 import { ALL_SLOTS, contains, type Ranges } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { DATABASES_MAX } from '../../store/entry-format.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
-import { accepted, ReplyError } from '../../resp-client/replies.ts';
-import { entriesFor, inGroups, librariesOf, pagesOf, type Read } from './scan.ts';
+import { accepted, type Reply, ReplyError } from '../../resp-client/replies.ts';
+import { KeyChanged } from './key-reader.ts';
+import { pauseNodes } from './pause-nodes.ts';
+import { type ExpirySource, expirySourceOf, librariesOf, pagesOf, type Read, timeOf } from './scan.ts';
+import {
+  buildingCommands,
+  expiryCommands,
+  type Group,
+  type Purpose,
+  readKeys,
+  type StoredKey,
+} from './stored-keys.ts';
 import type { RedisNode } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
 
@@ -18,10 +27,12 @@ interface Part {
   readonly ask: Read;
 }
 
-/** Some keys of one part. A key without a dump is missing, or is a lock. */
-export interface Group {
-  readonly keys: readonly string[];
-  readonly dumps: ReadonlyMap<string, Dump>;
+interface Servers {
+  readonly name: string;
+  readonly parts: readonly Part[];
+  readonly isRedisCluster: boolean;
+  /** Sends CLIENT PAUSE to all servers that accept writes. */
+  readonly pause: (request: Command) => Promise<readonly Reply[]>;
 }
 
 export class DataSet {
@@ -30,17 +41,24 @@ export class DataSet {
   readonly parts: readonly Part[];
   /** Returns the number of keys in each database that has any. Counts expired keys. */
   readonly sizes: () => Promise<ReadonlyMap<number, number>>;
+  readonly isRedisCluster: boolean;
+  readonly #pause: Servers['pause'];
+  readonly #expirySources = new Map<Part, ExpirySource>();
 
-  private constructor(name: string, parts: readonly Part[], sizes: DataSet['sizes']) {
+  private constructor({ name, parts, isRedisCluster, pause }: Servers, sizes: DataSet['sizes']) {
     this.name = name;
     this.parts = parts;
     this.sizes = sizes;
+    this.isRedisCluster = isRedisCluster;
+    this.#pause = pause;
   }
 
   /** `askOf`: returns the function that sends requests to a primary. */
   static ofRedis(redis: Redis, askOf = (node: RedisNode): Read => node.ask): DataSet {
     const parts = redis.primaries.map(({ slots, node }) => ({ slots, ask: askOf(node) }));
-    return new DataSet('Redis', parts, async () => {
+    const pause: Servers['pause'] = async (request) =>
+      (await Promise.all(parts.map(({ ask }) => ask([request])))).flat();
+    return new DataSet({ name: 'Redis', parts, isRedisCluster: redis.isCluster, pause }, async () => {
       const sizes = new Map<number, number>();
       for (const [name, value] of (await redis.each((node) => node.info('keyspace'))).flatMap((info) => [
         ...info,
@@ -54,8 +72,10 @@ export class DataSet {
 
   static ofCluster(link: ClusterLink): DataSet {
     const ask: Read = (requests) => link.ask(requests);
+    const parts = [{ slots: ALL_SLOTS, ask }];
+    const pause: Servers['pause'] = (request) => pauseNodes(link, request);
     // INFO may be stale on a follower.
-    return new DataSet('the cluster', [{ slots: ALL_SLOTS, ask }], async () => {
+    return new DataSet({ name: 'the cluster', parts, isRedisCluster: false, pause }, async () => {
       const sizes = new Map<number, number>();
       for (let first = 0; first < DATABASES_MAX; first += DATABASES_PER_STEP) {
         const numbers = Array.from({ length: DATABASES_PER_STEP }, (_, at) => first + at);
@@ -83,14 +103,39 @@ export class DataSet {
   }
 
   /** Reads the keys, in groups of limited size. */
-  async *read(database: number, keys: readonly string[]): AsyncGenerator<Group> {
-    for (const [{ ask }, own] of this.byPart(keys)) {
-      const read = inDatabase(ask, database);
-      for await (const some of inGroups(read, own)) {
-        const dumps = await entriesFor(read, some, database, false);
-        yield { keys: some, dumps: new Map(dumps.map((dump) => [dump.key, dump])) };
-      }
+  async *read(database: number, keys: readonly string[], purpose: Purpose): AsyncGenerator<Group> {
+    for (const [part, own] of this.byPart(keys)) {
+      const read = inDatabase(part.ask, database);
+      const expiry = this.#expirySources.get(part) ?? (await expirySourceOf(read, own[0] ?? ''));
+      this.#expirySources.set(part, expiry);
+      yield* readKeys(read, own, expiry, purpose);
     }
+  }
+
+  /**
+   * Yields the commands that make another server's keys equal to these. A key that changes meanwhile needs
+   * another copy.
+   */
+  async *commandsFor(database: number, keys: readonly string[]): AsyncGenerator<Command> {
+    for await (const group of this.read(database, keys, 'copy'))
+      for (const key of group.keys) {
+        const stored = group.found.get(key);
+        if (stored === undefined) yield ['DEL', key];
+        else if (typeof stored.content === 'string' && stored.content.length <= LARGE_BYTES)
+          yield restoreCommand(key, stored.content, stored.expiresAt);
+        else yield* replacingCommands(stored);
+      }
+  }
+
+  /** Returns the time of the clock that is furthest ahead. */
+  async time(): Promise<number> {
+    return Math.max(...(await Promise.all(this.parts.map(({ ask }) => timeOf(ask)))));
+  }
+
+  /** Returns false if a server has rejected the pause. */
+  async pauseWrites(ms: number): Promise<boolean> {
+    const replies = await this.#pause(['CLIENT', 'PAUSE', String(ms), 'WRITE']);
+    return !replies.some((reply) => reply instanceof ReplyError);
   }
 
   byPart(keys: readonly string[]): Map<Part, string[]> {
@@ -102,16 +147,39 @@ export class DataSet {
     );
   }
 
-  /** Returns the code of all function libraries, sorted. */
+  /** Returns the distinct code of the function libraries of all primaries, sorted. */
   async libraries(): Promise<string[]> {
-    const libraries: string[] = [];
-    for await (const { code } of librariesOf((this.parts[0] as Part).ask)) libraries.push(code);
-    return libraries.sort();
+    return [...new Set((await Promise.all(this.parts.map(({ ask }) => librariesAt(ask)))).flat())].sort();
   }
 
-  /** Returns the commands that replace all libraries by those of this data set. */
+  /**
+   * Returns the commands that replace all libraries by these. Of several versions, the first primary's is
+   * used.
+   */
   async libraryCommands(): Promise<Command[]> {
-    return [['FUNCTION', 'FLUSH'], ...(await this.libraries()).map((code) => ['FUNCTION', 'LOAD', code])];
+    const loads = new Map<string, Command>();
+    for (const { ask } of this.parts)
+      for await (const { name, code } of librariesOf(ask))
+        if (!loads.has(name)) loads.set(name, ['FUNCTION', 'LOAD', code]);
+    return [['FUNCTION', 'FLUSH'], ...loads.values()];
+  }
+}
+
+/** Returns the code of one server's function libraries, sorted. */
+export async function librariesAt(ask: Read): Promise<string[]> {
+  const libraries: string[] = [];
+  for await (const { code } of librariesOf(ask)) libraries.push(code);
+  return libraries.sort();
+}
+
+async function* replacingCommands(stored: StoredKey): AsyncGenerator<Command> {
+  yield ['DEL', stored.key];
+  try {
+    yield* buildingCommands(stored.key, stored);
+    yield* expiryCommands(stored);
+  } catch (error) {
+    if (!(error instanceof KeyChanged)) throw error;
+    yield ['DEL', stored.key];
   }
 }
 

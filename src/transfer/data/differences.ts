@@ -1,7 +1,6 @@
 /** Finds the keys that differ between two data sets, in one pass over each. */
-import { createHash } from 'node:crypto';
 import { inDatabase, type DataSet } from './data-set.ts';
-import { differenceOf, type Fingerprint, fingerprintOf } from '../../formats/fingerprint.ts';
+import { differenceOf, type Fingerprint, fingerprintOf } from './fingerprint.ts';
 
 export type Fingerprints = ReadonlyMap<string, Fingerprint>;
 
@@ -9,12 +8,13 @@ export async function fingerprintsOf(
   data: DataSet,
   database: number,
   keys: readonly string[],
+  horizon: number,
 ): Promise<Fingerprints> {
   const found = new Map<string, Fingerprint>();
-  for await (const { dumps } of data.read(database, keys))
-    for (const dump of dumps.values()) {
-      const fingerprint = fingerprintOf(dump, Date.now(), createHash('sha256'));
-      if (fingerprint !== undefined) found.set(dump.key, fingerprint);
+  for await (const group of data.read(database, keys, 'compare'))
+    for (const stored of group.found.values()) {
+      const fingerprint = await fingerprintOf(stored, horizon);
+      if (fingerprint !== undefined) found.set(stored.key, fingerprint);
     }
   return found;
 }
@@ -23,7 +23,7 @@ export interface Page {
   readonly database: number;
   /** The keys that differ, or have changed between the two reads. */
   readonly keys: readonly string[];
-  /** The number of keys that were compared. */
+  /** The number of keys that were compared; 0 for a page of keys that only the target has. */
   readonly count: number;
 }
 
@@ -36,13 +36,15 @@ export async function* differences(
   const databases = new Set([...(await source.sizes()).keys(), ...(await target.sizes()).keys()]);
   for (const database of databases) {
     for await (const page of source.keys(database)) {
+      const now = await source.time();
       const [a, b] = await Promise.all([
-        fingerprintsOf(source, database, page),
-        fingerprintsOf(target, database, page),
+        fingerprintsOf(source, database, page, now),
+        fingerprintsOf(target, database, page, now),
       ]);
       const differs = (key: string): boolean =>
         differenceOf(a.get(key), b.get(key)) !== null || (withStreams && a.get(key)?.type === 'stream');
-      yield { database, keys: page.filter(differs), count: a.size };
+      const keys = page.filter(differs);
+      yield { database, keys, count: a.size + keys.filter((key) => !a.has(key)).length };
     }
     for await (const page of target.keys(database))
       for (const [{ ask }, own] of source.byPart(page)) {

@@ -3,16 +3,34 @@
  * and every key that exists for the whole scan is included.
  */
 import type { Command } from '../../formats/commands.ts';
-import { type Dump, type Entry, quoted } from '../../formats/format.ts';
+import { type Entry, quoted } from '../../formats/format.ts';
 import { CommandError } from '../../common/command-error.ts';
-import { itemsOf, type Reply, ReplyError, accepted } from '../../resp-client/replies.ts';
+import { fieldsOf, itemsOf, type Reply, ReplyError, accepted } from '../../resp-client/replies.ts';
 
 const SCAN_COUNT = '1000';
 /** Keys read at a time; fewer if they are large. */
 const KEYS_MAX = 256;
 const REPLY_BYTES: number = 16 * 1024 * 1024;
+/** Keys whose sizes are requested at a time. */
+const SIZES_MAX = 1024;
+/** Elements from which Redis estimates a size. Its default of 5 misses most large ones. */
+const SIZE_SAMPLES = '256';
+/** The assumed sizes of an element and of a module's value, at a server without MEMORY. */
+const ELEMENT_BYTES: number = 4 * 1024;
+const MODULE_VALUE_BYTES: number = 256 * 1024;
+const LENGTH_COMMANDS: Readonly<Record<string, string>> = {
+  string: 'STRLEN',
+  list: 'LLEN',
+  set: 'SCARD',
+  zset: 'ZCARD',
+  hash: 'HLEN',
+  stream: 'XLEN',
+};
+/** TTLs are read again if the server's clock has advanced by more than this meanwhile. */
+const TTL_READ_MS_MAX = 100;
+const TTL_READS_MAX = 5;
 /** The reply of PEXPIRETIME and PTTL for a missing key. */
-const MISSING = -2;
+export const MISSING = -2;
 /** The reply of DUMP for a lock, which no format can hold. */
 const IS_LOCK = 'WRONGTYPE DUMP does not apply to a lock';
 
@@ -24,15 +42,49 @@ export async function sizeOf(read: Read): Promise<number> {
   return typeof accepted('DBSIZE', size) === 'number' ? Number(size) : 0;
 }
 
-function isUnknown(reply: Reply | undefined): boolean {
+export function isUnknown(reply: Reply | undefined): boolean {
   return reply instanceof ReplyError && /^ERR unknown (?:sub)?command/i.test(reply.text);
 }
 
+export function isLock(dump: Reply | undefined): boolean {
+  return dump instanceof ReplyError && dump.text === IS_LOCK;
+}
+
+export function unreadable(key: string, { text }: ReplyError): CommandError {
+  return new CommandError(`${quoted(key)} can't be read: ${text}`);
+}
+
+/** Returns the server's time in ms since 1970; that of this machine if it rejects TIME. */
+export async function timeOf(read: Read): Promise<number> {
+  return timeIn((await read([['TIME']]))[0]);
+}
+
+function timeIn(reply: Reply | undefined): number {
+  const [seconds, microseconds] = itemsOf(reply);
+  return seconds === undefined
+    ? Date.now()
+    : 1000 * Number(seconds) + Math.floor(Number(microseconds) / 1000);
+}
+
+/** Redis has PEXPIRETIME from 7.0 on. Without it, a TTL is added to the time of a clock. */
+export type ExpirySource = 'absolute' | 'server clock' | 'local clock';
+
+/** `key`: any key that the server is responsible for. */
+export async function expirySourceOf(read: Read, key: string): Promise<ExpirySource> {
+  if (!((await read([['PEXPIRETIME', key]]))[0] instanceof ReplyError)) return 'absolute';
+  return (await read([['TIME']]))[0] instanceof ReplyError ? 'local clock' : 'server clock';
+}
+
 export async function* scan(read: Read, database: number): AsyncGenerator<Entry> {
-  // Redis has PEXPIRETIME from 7.0 on.
-  const relative = isUnknown((await read([['PEXPIRETIME', '']]))[0]);
-  for await (const keys of pagesOf(read))
-    for await (const some of inGroups(read, keys)) yield* await entriesFor(read, some, database, relative);
+  let expiry: ExpirySource | undefined;
+  for await (const page of pagesOf(read))
+    for await (const { keys } of inGroups(read, page, REPLY_BYTES)) {
+      expiry ??= await expirySourceOf(read, keys[0] ?? '');
+      for (const { key, reply, expiresAt } of await readEach(read, 'DUMP', keys, expiry)) {
+        if (reply instanceof ReplyError) throw unreadable(key, reply);
+        yield { kind: 'dump', database, key, dump: reply as string, expiresAt };
+      }
+    }
 }
 
 export async function* pagesOf(read: Read): AsyncGenerator<readonly string[]> {
@@ -47,59 +99,73 @@ export async function* pagesOf(read: Read): AsyncGenerator<readonly string[]> {
 
 /**
  * Splits keys into groups whose values should fit into one reply: both the server and this process hold the
- * whole reply in memory.
+ * whole reply in memory. A value of more than `bytesMax` is alone in its group.
  */
-export async function* inGroups(read: Read, keys: readonly string[]): AsyncGenerator<readonly string[]> {
-  const sizes = keys.length === 0 ? [] : await read(keys.map((key) => ['MEMORY', 'USAGE', key]));
-  let step: string[] = [];
-  let bytes = 0;
-  for (const [index, key] of keys.entries()) {
-    const reply = sizes[index];
-    // Assume that a value of unknown size is large.
-    const size = typeof reply === 'number' ? reply : reply === null ? 0 : REPLY_BYTES;
-    if (step.length === KEYS_MAX || (step.length > 0 && bytes + size > REPLY_BYTES)) {
-      yield step;
-      step = [];
-      bytes = 0;
-    }
-    step.push(key);
-    bytes += size;
-  }
-  if (step.length > 0) yield step;
-}
-
-/** Returns the entries for these keys, except locks and keys that have been deleted since the scan. */
-export async function entriesFor(
+export async function* inGroups(
   read: Read,
   keys: readonly string[],
-  database: number,
-  relative: boolean,
-): Promise<Dump[]> {
-  const replies = await read(
-    keys.flatMap((key) => [
-      ['DUMP', key],
-      [relative ? 'PTTL' : 'PEXPIRETIME', key],
-    ]),
-  );
-  const base = relative ? Date.now() : 0;
-  const entries: Dump[] = [];
+  bytesMax: number,
+): AsyncGenerator<{ keys: string[]; bytes: number }> {
+  let group = { keys: [] as string[], bytes: 0 };
+  let sizes: number[] = [];
   for (const [index, key] of keys.entries()) {
-    const [dump, deadline] = replies.slice(2 * index, 2 * index + 2);
-    if (dump instanceof ReplyError && dump.text === IS_LOCK) continue;
-    for (const reply of [dump, deadline])
-      if (reply instanceof ReplyError) throw new CommandError(`${quoted(key)} can't be read: ${reply.text}`);
-    if (typeof dump !== 'string' || typeof deadline !== 'number' || deadline === MISSING) continue;
-    entries.push({ kind: 'dump', database, key, dump, expiresAt: deadline < 0 ? null : base + deadline });
+    if (index % SIZES_MAX === 0) sizes = await estimateSizes(read, keys.slice(index, index + SIZES_MAX));
+    const size = sizes[index % SIZES_MAX] ?? 0;
+    if (group.keys.length === KEYS_MAX || (group.keys.length > 0 && group.bytes + size > bytesMax)) {
+      yield group;
+      group = { keys: [], bytes: 0 };
+    }
+    group.keys.push(key);
+    group.bytes += size;
   }
-  return entries;
+  if (group.keys.length > 0) yield group;
 }
 
-export async function* librariesOf(read: Read): AsyncGenerator<Entry & { kind: 'library' }> {
+async function estimateSizes(read: Read, keys: readonly string[]): Promise<number[]> {
+  const sizes = await read(keys.map((key) => ['MEMORY', 'USAGE', key, 'SAMPLES', SIZE_SAMPLES]));
+  if (!sizes.some((size) => size instanceof ReplyError)) return sizes.map(Number);
+  const types = await read(keys.map((key) => ['TYPE', key]));
+  const commands = types.map((type) => (typeof type === 'string' ? LENGTH_COMMANDS[type] : undefined));
+  const lengths = await read(keys.map((key, at) => [commands[at] ?? 'EXISTS', key]));
+  return lengths.map((length, at) => {
+    if (!(sizes[at] instanceof ReplyError)) return Number(sizes[at]);
+    if (typeof length !== 'number') return REPLY_BYTES;
+    if (commands[at] === undefined) return length * MODULE_VALUE_BYTES;
+    return types[at] === 'string' ? length : length * ELEMENT_BYTES;
+  });
+}
+
+/** Returns each key's expiry time and its reply to a command. Omits locks and missing keys. */
+export async function readEach(
+  read: Read,
+  command: 'DUMP' | 'EXISTS',
+  keys: readonly string[],
+  expiry: ExpirySource,
+): Promise<{ key: string; reply: Reply; expiresAt: number | null }[]> {
+  const clock = expiry === 'server clock' ? [['TIME']] : [];
+  const times = keys.map((key) => [expiry === 'absolute' ? 'PEXPIRETIME' : 'PTTL', key]);
+  for (let reads = 1; ; reads++) {
+    const replies = await read([...keys.map((key) => [command, key]), ...clock, ...times, ...clock]);
+    const base = expiry === 'absolute' ? 0 : timeIn(replies.at(-1));
+    if (clock.length > 0 && base - timeIn(replies[keys.length]) > TTL_READ_MS_MAX && reads < TTL_READS_MAX)
+      continue;
+    return keys.flatMap((key, at) => {
+      const [reply = null, time] = [replies[at], replies[keys.length + clock.length + at]];
+      if (reply === null || isLock(reply) || time === MISSING) return [];
+      if (time instanceof ReplyError) throw unreadable(key, reply instanceof ReplyError ? reply : time);
+      // A node stores no later time, and a reply rounds 2^63 - 1 up to a time that no server accepts.
+      const expiresAt = Number(time) < 0 ? null : Math.min(base + Number(time), Number.MAX_SAFE_INTEGER);
+      return { key, reply, expiresAt };
+    });
+  }
+}
+
+export async function* librariesOf(read: Read): AsyncGenerator<Entry & { kind: 'library'; name: string }> {
   const [list] = await read([['FUNCTION', 'LIST', 'WITHCODE']]);
   if (isUnknown(list)) return;
   for (const library of itemsOf(accepted('FUNCTION LIST', list))) {
-    const fields = itemsOf(library);
-    const code = fields[fields.indexOf('library_code') + 1];
-    if (typeof code === 'string') yield { kind: 'library', code };
+    const fields = fieldsOf(library);
+    const code = fields.get('library_code');
+    if (typeof code === 'string') yield { kind: 'library', name: fields.get('library_name') as string, code };
   }
 }

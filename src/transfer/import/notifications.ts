@@ -3,7 +3,6 @@
  * keyspace notification. Flushes, SWAPDB and consumer groups send none, so the cutover compares everything.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Command, commandsOf, LARGE_BYTES, restoreCommand } from '../../formats/commands.ts';
 import { itemsOf, plainOf } from '../../resp-client/replies.ts';
 import { Batches } from './batches.ts';
 import { CONFIRMED_CUTOVER } from '../cluster/copier.ts';
@@ -33,20 +32,10 @@ export async function followNotifications(attempt: ImportAttempt, copy: Copy): P
   await copy.requireReplaceableBy(sources);
 
   const copyKeys = async (database: number, keys: readonly string[]): Promise<void> => {
-    for await (const group of source.read(database, keys))
-      for (const key of group.keys) {
-        const found = group.dumps.get(key);
-        const commands: Iterable<Command> =
-          found === undefined
-            ? [['DEL', key]]
-            : found.dump.length > LARGE_BYTES
-              ? commandsOf(key, found.dump, found.expiresAt)
-              : [restoreCommand(key, found.dump, found.expiresAt)];
-        for (const args of commands) {
-          batches.add(args, database);
-          if (batches.isFull) await batches.flush(false);
-        }
-      }
+    for await (const args of source.commandsFor(database, keys)) {
+      batches.add(args, database);
+      if (batches.isFull) await batches.flush(false);
+    }
   };
   /** A server that becomes a replica keeps its connections, and may then load another data set. */
   const checkSources = async (): Promise<void> => {

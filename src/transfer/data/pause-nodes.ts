@@ -1,0 +1,38 @@
+/**
+ * Pauses the writes of a cluster. CLIENT PAUSE affects only the clients of one node, and any node may be a
+ * proxy.
+ */
+import { type Address, CONNECT_MS_MAX } from '../../resp-client/address.ts';
+import type { Connection } from '../../resp-client/connection.ts';
+import { infoOf, pipeline, type Reply } from '../../resp-client/replies.ts';
+import type { Command } from '../../formats/commands.ts';
+import type { ClusterLink } from '../cluster/cluster-link.ts';
+
+const REPLICATION = ['INFO', 'replication'];
+
+/**
+ * Returns the reply of the link's node. Skips other nodes that can't be reached, as behind a load balancer.
+ */
+export async function pauseNodes(link: ClusterLink, pause: Command): Promise<readonly Reply[]> {
+  const others: Connection[] = [];
+  const ask = (node: Connection, request: Command): Promise<readonly Reply[]> =>
+    pipeline(node, [request], CONNECT_MS_MAX).catch(() => []);
+  const open = async (address: Address): Promise<void> => {
+    const node = await link.direct({ ...link.address, ...address }).catch(() => null);
+    if (node !== null) others.push(node);
+  };
+  try {
+    let info = infoOf((await link.ask([REPLICATION]))[0]);
+    const leader = { host: info.get('master_host') ?? '', port: Number(info.get('master_port')) };
+    if (leader.host !== '') await open(leader);
+    if (others[0] !== undefined) info = infoOf((await ask(others[0], REPLICATION))[0]);
+    const followers = [...info.values()]
+      .map((value) => /^ip=(.+?),port=(\d+)/.exec(value))
+      .filter((match) => match !== null);
+    await Promise.all(followers.map(([, host = '', port]) => open({ host, port: Number(port) })));
+    const [replies] = await Promise.all([link.ask([pause]), ...others.map((node) => ask(node, pause))]);
+    return replies;
+  } finally {
+    for (const node of others) node.close();
+  }
+}
