@@ -402,7 +402,8 @@ export class Checks {
         'DC',
         () => `${id} writes entry ${first}, but the log on its disk ends at ${last}`,
       );
-      if (snapshot === null) this.mayRemove(id, first, disk.termAt(first));
+      if (snapshot === null && !this.isFromEarlierLeader(entries[0] as Entry, disk))
+        this.mayRemove(id, first, disk.termAt(first));
       let previous: number = node.log.termAt(asIndex(first - 1)) ?? -1;
       for (const [at, entry] of entries.entries()) {
         check(entry.index === first + at, 'DC', () => `${id} writes ${entry.index} instead of ${first + at}`);
@@ -415,6 +416,18 @@ export class Checks {
       persist.commit <= last,
       'DC',
       () => `${id} writes commit ${persist.commit} with a log up to ${last}`,
+    );
+  }
+
+  /**
+   * An entry can be committed terms after it was written, and the leader of a term in between may lack it
+   * (figure 8 of the Raft paper). Its delayed append replaces the entry on a node that took no part in the
+   * commit, which is one without any entry of the committing term.
+   */
+  private isFromEarlierLeader({ index, term }: Entry, disk: DurableState): boolean {
+    const committedBy = this.committedBy[index] ?? 0;
+    return (
+      term !== disk.termAt(index) && Math.max(term, disk.termAt(disk.lastIndex) ?? Infinity) < committedBy
     );
   }
 
