@@ -13,6 +13,7 @@ import type { StreamEntry } from '../store/types/stream-entries.ts';
 import type { StreamId } from '../store/types/stream-id.ts';
 import { type Message, SECONDS_DEFAULT, SIZE_DEFAULT } from '../store/types/stream-producers.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
+import { isReleased } from '../store/types/stream-group.ts';
 
 /** A longer string or Bloom filter is written in chunks of this size. */
 export const STRING_CHUNK_BYTES: number = 4 * 1024 * 1024;
@@ -96,7 +97,7 @@ export function metadataOf({
       lastId: group.lastId,
       entriesRead: group.entriesRead,
       consumers: allOf(group.consumers).map(({ name }) => name),
-      pending: allOf(group.pending),
+      pending: [...allOf(group.pending).filter((each) => !isReleased(each)), ...allOf(group.released)],
     })),
     limits: producers === null || areDefaultLimits(producers) ? null : producers,
     messages: producers === null ? [] : allOf(producers.messages),

@@ -49,7 +49,10 @@ export class StreamRebuilder {
       for (const consumer of consumers) yield ['XGROUP', 'CREATECONSUMER', key, name, consumer];
       for (const { id, consumer, deliveredAt, deliveries } of pending) {
         const delivery = ['TIME', String(deliveredAt), 'RETRYCOUNT', String(deliveries), 'JUSTID', 'FORCE'];
-        yield ['XCLAIM', key, name, consumer, '0', formatId(id), ...delivery];
+        const isReleased = consumer === '' && Number(deliveredAt) === 0;
+        yield isReleased
+          ? ['XNACK', key, name, 'FAIL', 'IDS', '1', formatId(id), 'RETRYCOUNT', String(deliveries), 'FORCE']
+          : ['XCLAIM', key, name, consumer, '0', formatId(id), ...delivery];
       }
     }
     yield* producerCommands(key, this.#metadata);
@@ -77,16 +80,6 @@ export class StreamRebuilder {
     else this.#placeholders.push(id);
     return ['XADD', this.#key, formatId(id), '', ''];
   }
-}
-
-/**
- * An entry that XNACK has released is rebuilt by an XCLAIM for the empty consumer name, which every server
- * accepts. Returns the XNACK for such a command, and any other XCLAIM unchanged.
- */
-export function asRelease(claim: readonly string[]): readonly string[] {
-  const [, key = '', group = '', consumer, , id = '', , deliveredAt, , deliveries = ''] = claim;
-  if (consumer !== '' || deliveredAt !== '0') return claim;
-  return ['XNACK', key, group, 'FAIL', 'IDS', '1', id, 'RETRYCOUNT', deliveries, 'FORCE'];
 }
 
 export function* producerCommands(

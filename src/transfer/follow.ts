@@ -61,7 +61,9 @@ export class Follower {
   /** Throws unless another attempt may succeed. */
   async #prepareRetry(error: unknown): Promise<void> {
     if (this.#lastCopier === null || error instanceof Diverged)
-      throw error instanceof Interrupted ? new CommandError(`${error.message}; nothing was changed`) : error;
+      throw error instanceof Interrupted
+        ? new CommandError(`${error.message}; nothing was changed, so run this command again`)
+        : error;
     if (error instanceof TransferEnded) return;
     if (error instanceof CommandError)
       throw new CommandError(`${error.message}\nkvorum: ${this.exitAdvice}`, { cause: error });

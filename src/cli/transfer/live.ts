@@ -180,7 +180,10 @@ async function withLinks(
     });
   } catch (error) {
     throw error instanceof ConnectionLost
-      ? new CommandError(`Redis: ${error.message}`, { cause: error })
+      ? new CommandError(
+          `Redis: ${error.message}; check its URL, or run this command again when it is back`,
+          { cause: error },
+        )
       : error;
   } finally {
     for (const link of links) await link.close();

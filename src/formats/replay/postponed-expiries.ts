@@ -17,6 +17,8 @@ import { withOneCondition } from './usual-forms.ts';
  * field may have is twice this.
  */
 const SHIFT_MS: number = 2 ** 45;
+/** No shifted time of a field reaches the maximum, which stands for "never". */
+const FIELDS_UNTIL: number = SHIFT_MS - 1;
 /**
  * Expiry times up to this far in the future are postponed too, because the import may still be running then.
  */
@@ -95,7 +97,11 @@ export class PostponedExpiries {
     for (const [database, keys] of this.#databases) {
       for (const [key, fields] of keys)
         for (const some of inGroups(fields ?? [], RELEASE_BATCH_SIZE))
-          yield { args: ['EVAL', RELEASE, '1', key, low, String(2 * SHIFT_MS), ...some], database, offset };
+          yield {
+            args: ['EVAL', RELEASE, '1', key, low, String(SHIFT_MS + FIELDS_UNTIL - 1), ...some],
+            database,
+            offset,
+          };
       for (const some of inGroups(keys.keys(), this.#keysPerScript))
         yield {
           args: ['EVAL', RELEASE, String(some.length), ...some, low, String(SHIFT_MS + this.#until)],
@@ -167,7 +173,7 @@ export class PostponedExpiries {
     // HPEXPIREAT is logged with a condition that may have been true for only some fields. So all expiry times
     // of fields are postponed, which keeps their order.
     const ofFields = name.startsWith('H');
-    if (!(deadline > 0 && deadline < (ofFields ? SHIFT_MS : this.#until))) return args;
+    if (!(deadline > 0 && deadline < (ofFields ? FIELDS_UNTIL : this.#until))) return args;
     const keys = name === 'MSETEX' ? everyOther(args.slice(2, 2 + 2 * Number(args[1]))) : args.slice(1, 2);
     const listed = ofFields ? args.slice(find(args, 'FIELDS', 2) + 2) : [];
     const fields = name === 'HSETEX' ? everyOther(listed) : listed;

@@ -60,11 +60,18 @@ export async function whyNoExport(redis: Redis, databases: readonly number[]): P
   return firstForbidden(
     redis,
     [['MULTI'], ['UNLINK', key], ['RESTORE', key, '0', '']],
-    /^OOM|unknown command .restore/i,
+    /^OOM|unknown command/i,
     PAUSED_MS,
   ).catch((error: unknown) => {
     if (error instanceof ConnectionLost) return null;
     throw error;
+  });
+}
+
+/** Rejects with `ConnectionLost` while Redis accepts no writes, as with too few replicas or a full disk. */
+export async function requireWritesAccepted(redis: Redis): Promise<void> {
+  await redis.each(async (node) => {
+    if ((await node.tryCall('MULTI')) !== undefined) await node.ask([['SWAPDB', '0', '0'], ['DISCARD']]);
   });
 }
 

@@ -58,7 +58,7 @@ export async function catchUp(wait: Wait): Promise<void> {
     positionsIn(start).some((position, at) => position && !hasHistory(at, position.id))
   )
     throw new CommandError(
-      `this Redis is not the one that the import from ${start.peer} follows, or it has restarted`,
+      `this Redis is not the one that the import from ${start.peer} follows, or it has restarted; see the output of --follow`,
     );
   return awaitStatus(wait, (status) =>
     positionsIn(status).every(

@@ -120,7 +120,7 @@ class Digest {
         this.#addAll([piece.metadata.lastId, String(piece.metadata.groups.length)]);
         for (const { name, lastId, pending } of piece.metadata.groups) {
           this.#addAll([name, lastId, String(pending.length)]);
-          for (const { id, consumer } of pending) this.#addAll([id + consumer]);
+          for (const text of pending.map(({ id, consumer }) => id + consumer).sort()) this.#addAll([text]);
         }
         return;
       case 'entries':

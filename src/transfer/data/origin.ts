@@ -121,7 +121,9 @@ async function redisClusterOrigin(link: ClusterLink, opened: Connection[], note:
     const node = await link.retry(() => link.direct(address));
     opened.push(node);
     const read: Read = (requests) => pipeline(node, requests);
-    places.push(...(await placesOf(read, await selectableDatabases(read, await listedDatabases(read), note))));
+    places.push(
+      ...(await placesOf(read, await selectableDatabases(read, await listedDatabases(read), note))),
+    );
   }
   return scanned(ask, places, `${opened.length} shards were scanned`, async () => {
     if ((await owners()) !== before)
@@ -182,7 +184,11 @@ async function listedDatabases(ask: Read): Promise<number[] | null> {
     : null;
 }
 
-async function selectableDatabases(ask: Read, listed: readonly number[] | null, note: Note): Promise<number[]> {
+async function selectableDatabases(
+  ask: Read,
+  listed: readonly number[] | null,
+  note: Note,
+): Promise<number[]> {
   const databases: number[] = [];
   let forbidden = false;
   for (const database of listed ?? Array(TRIED_DATABASES_MAX).keys()) {

@@ -1,7 +1,7 @@
 /** Adapts the commands of an export to a Redis that is older than they are, or has disabled some. */
 import type { Command } from '../../formats/commands.ts';
 import { areDefaultLimits } from '../../formats/pieces.ts';
-import { asRelease } from '../../formats/stream-commands.ts';
+import { withoutReleases } from '../../formats/replay/released-entries.ts';
 import { infoOf, itemsOf, ReplyError } from '../../resp-client/replies.ts';
 import type { Read } from '../data/scan.ts';
 
@@ -36,8 +36,8 @@ export async function dialectOf(ask: Read, warn: (warning: string) => void): Pro
       switch (command[0] ?? '') {
         case 'UNLINK':
           return hasUnlink ? command : command.with(0, 'DEL');
-        case 'XCLAIM':
-          return hasReleases ? asRelease(command) : command;
+        case 'XNACK':
+          return hasReleases ? command : (withoutReleases(command) ?? command);
         case 'XSETID':
           return hasCounters ? command : command.slice(0, 3);
         case 'XGROUP':

@@ -21,6 +21,9 @@ export async function runExport(attempt: Attempt): Promise<void> {
   const audit = await startExport(attempt);
   const target = DataSet.ofRedis(redis, (node) => audit.counting(node.ask));
   const writer = await RedisWriter.open(DataSet.ofCluster(link), target, reporter);
+  // After an import from a Redis Cluster, a primary may lack the libraries of the others.
+  await writer.copyLibraries();
+  await audit.check();
   let [after, copiedUpTo, checkedAt] = [0, performance.now() as number | null, performance.now()];
   let reported = 0;
   const behindMs = (): number | null => (copiedUpTo === null ? null : performance.now() - copiedUpTo);

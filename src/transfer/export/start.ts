@@ -2,7 +2,7 @@
 import { CommandError } from '../../common/command-error.ts';
 import { nameOf } from '../../resp-client/address.ts';
 import type { Attempt } from '../attempt.ts';
-import { whyNoExport } from '../check/permissions.ts';
+import { requireWritesAccepted, whyNoExport } from '../check/permissions.ts';
 import { DIVERGED, LEFT_OUT, positionOf, type TransferStatus } from '../cluster/copier.ts';
 import { contentsAtRisk } from '../data/contents-at-risk.ts';
 import { DataSet } from '../data/data-set.ts';
@@ -24,6 +24,8 @@ export async function startExport(attempt: Attempt): Promise<WriteAudit> {
   if (kept === null) await requireReplaceable(attempt, reason ?? '');
   const mayBeFenced = kept === null || !hasWriteRecord(kept);
   if (mayBeFenced) await requireWritable(attempt);
+  // The copier stays silent meanwhile, which raises the alarm.
+  else if (!attempt.isFirst) await requireWritesAccepted(redis);
 
   const status = await attempt.start(kept?.identity ?? identity.text, kept === null);
   await replaceEarlierExports(redis);

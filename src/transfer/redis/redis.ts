@@ -72,11 +72,14 @@ export class Redis {
     throw lost;
   }
 
-  /** Like {@link open}, but waits a little for a server that is running and has a passing error. */
+  /** Opens connections for reading keys. Waits a little for a running server that has a passing error. */
   static async openWhenReady(target: RedisTarget): Promise<Redis> {
     for (const deadline = performance.now() + BUSY_MS_MAX; ; await sleep(RETRY_MS))
       try {
-        return await Redis.open(target);
+        const redis = await Redis.open(target);
+        // Reading all keys must not change which ones Redis evicts. Needs Redis 7.2.
+        await redis.each((node) => node.tryCall('CLIENT', 'NO-TOUCH', 'ON')).catch(() => {});
+        return redis;
       } catch (error) {
         if (!(error instanceof ConnectionLost) || error.unsent || performance.now() > deadline) throw error;
       }
