@@ -8,7 +8,9 @@ import { folder, stopAfterTest } from './resources.ts';
 export interface RedisProcess {
   readonly port: number;
   readonly url: string;
-  readonly program: Program;
+  program: Program;
+  /** Kills it, and starts it with the same files. */
+  restart(): Promise<void>;
 }
 
 interface Options {
@@ -27,7 +29,18 @@ export async function startRedis(options: Options = {}): Promise<RedisProcess> {
   const file = join(directory, 'redis.conf');
   const lines = ['port PORT', 'bind 127.0.0.1', `dir ${directory}`, ...(isSentinel ? [] : SERVER), ...config];
   writeFileSync(file, lines.join('\n').replaceAll('PORT', String(port)));
-  const program = stopAfterTest(new Program(path, [file, ...(isSentinel ? ['--sentinel'] : [])]));
-  await program.prints(isSentinel ? '+monitor' : 'Ready to accept');
-  return { port, url: `redis://127.0.0.1:${port}`, program };
+  const launch = async (): Promise<Program> => {
+    const program = stopAfterTest(new Program(path, [file, ...(isSentinel ? ['--sentinel'] : [])]));
+    await program.prints(isSentinel ? '+monitor' : 'Ready to accept');
+    return program;
+  };
+  return {
+    port,
+    url: `redis://127.0.0.1:${port}`,
+    program: await launch(),
+    async restart(this: RedisProcess) {
+      await this.program.stop();
+      this.program = await launch();
+    },
+  };
 }

@@ -9,79 +9,21 @@ import { describe, expect, test } from 'vitest';
 import { connect } from '../../src/client/index.ts';
 import { serverVersion } from '../differential/redis-server.ts';
 import { contentsOf, mixedLoad, SHORT_TTL_MS } from '../formats/mixed-load.ts';
-import { type NodeProcess, request, scrape } from '../integration/cluster.ts';
+import { request, scrape } from '../integration/cluster.ts';
 import { present } from '../integration/tools.ts';
 import { freePort } from '../support/ports.ts';
-import { kvorum, type Program, run, startKvorum, tryKvorum } from '../support/processes.ts';
+import { kvorum, run, tryKvorum } from '../support/processes.ts';
 import { type RedisProcess, startRedis } from '../support/redis-process.ts';
-import { connectTo, folder, startCluster, stopAfterTest } from '../support/resources.ts';
+import { connectTo, folder, startCluster } from '../support/resources.ts';
 import { type Address, type Args, call, lines, send } from '../support/resp-client.ts';
 import { SEED } from '../support/seed.ts';
 import { until } from '../support/wait.ts';
 import { AS_CA, AS_NODE, issue, saved } from './tls/certificates.ts';
+import { expectStop, fill, fullCopies, holds, pair, says, Transfer } from '../transfers/commands.ts';
 
 const PROGRAMS = (process.env['REDIS_SERVERS'] ?? 'redis-server').split(delimiter);
 const hasRedis = present('redis-server', serverVersion('redis-server') !== '');
 const LIBRARY = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
-
-/** The commands for one Redis and one cluster. */
-class Transfer {
-  readonly #args: readonly string[];
-
-  constructor(url: string, node: Address, ...more: string[]) {
-    this.#args = [url, '--url', `127.0.0.1:${node.port}`, ...more];
-  }
-
-  start(verb: string, ...flags: string[]): Program {
-    return stopAfterTest(startKvorum([verb, ...this.#args, ...flags]));
-  }
-
-  /** Starts a copier, and waits until it follows. */
-  async follow(verb: string, flag = '--follow', ...flags: string[]): Promise<Program> {
-    const program = this.start(verb, flag, ...flags);
-    await says(program, /following/);
-    return program;
-  }
-
-  run(verb: string, ...flags: string[]): Promise<string> {
-    return kvorum(verb, ...this.#args, ...flags);
-  }
-
-  async fail(verb: string, ...flags: string[]): Promise<string> {
-    const { code, output } = await tryKvorum(verb, ...this.#args, ...flags);
-    expect(code, output).toBe(1);
-    return output;
-  }
-}
-
-function says(program: Program, pattern: RegExp): Promise<void> {
-  return until(String(pattern), () => {
-    if (pattern.test(program.err)) return true;
-    if (program.child.exitCode !== null) throw new Error(`it has exited: ${program.err}`);
-    return false;
-  });
-}
-
-async function expectStop(program: Program, pattern: RegExp): Promise<void> {
-  expect(await program.ended).toMatchObject({ code: 1, err: expect.stringMatching(pattern) });
-}
-
-function holds(server: Address, key: string, value: string | null): Promise<void> {
-  return until(`${key} to be ${value}`, async () => (await call(server, 'GET', key)) === value);
-}
-
-async function pair(config: readonly string[] = []): Promise<[RedisProcess, NodeProcess, Transfer]> {
-  const [redis, node] = [await startRedis({ config }), await (await startCluster(1)).leader()];
-  return [redis, node, new Transfer(redis.url, node)];
-}
-
-async function fullCopies(redis: Address): Promise<number> {
-  return Number(/sync_full:(\d+)/.exec(await call<string>(redis, 'INFO', 'stats'))?.[1]);
-}
-
-function fill(server: Address, count: number): Promise<unknown> {
-  return call(server, 'EVAL', `for i = 1, ${count} do redis.call('SET', 'key:' .. i, i) end`, '0');
-}
 
 /** Increments a counter until it is stopped. Resolves to the last acknowledged value. */
 async function counter(server: Address): Promise<() => Promise<number>> {
@@ -588,7 +530,7 @@ describe.runIf(hasRedis)('compare', () => {
       '"jobs" in database 0 has different values',
       '"key:7" in database 0 has different expiry times',
       '"key:8" in database 0 is missing in the cluster',
-      '5 of 100,003 keys differ',
+      '5 of 100,004 keys differ',
     ]);
   });
 

@@ -250,3 +250,34 @@ describe('an export', () => {
     expect(cluster.run('SET', 'key', '3')).toBe('OK');
   });
 });
+
+describe('CUTOVER UNDO', () => {
+  test('reopens an import whose keys have only expired, for a new copier', () => {
+    const cluster = importing();
+    cluster.batch(`SET session 1 PXAT ${cluster.now + 10}`);
+    cluster.cutOver();
+    cluster.now += 2000;
+    cluster.expire(['session']);
+    expect(cluster.changes).toEqual(['0 session']);
+    cluster.expectReplicated();
+    expect(cluster.transfer('CUTOVER UNDO other')).toEqual(error(/not finished with this cutover/));
+    expect(cluster.transfer('CUTOVER UNDO c')).toBe('OK');
+    expect(cluster.run('SET', 'key', '1')).toEqual(error(/^READONLY/));
+    expect(cluster.batch('SET key 1')).toEqual(error(/^ENDED/));
+    cluster.expectReplicated();
+  });
+
+  test.each([['SET new 1 PX 1'], ['DEL old'], ['FLUSHALL']])('is rejected after %s', (line) => {
+    const cluster = imported();
+    cluster.run(...line.split(' '));
+    cluster.now += 10;
+    cluster.expire(['new']);
+    expect(cluster.transfer('CUTOVER UNDO c')).toEqual(error(/has changed since/));
+  });
+
+  test('is rejected once changes are no longer tracked', () => {
+    const cluster = imported();
+    cluster.transfer('ABANDON EXPORT');
+    expect(cluster.transfer('CUTOVER UNDO c')).toEqual(error(/no longer knows/));
+  });
+});
