@@ -49,7 +49,7 @@ export class StreamRebuilder {
       for (const consumer of consumers) yield ['XGROUP', 'CREATECONSUMER', key, name, consumer];
       for (const { id, consumer, deliveredAt, deliveries } of pending) {
         const delivery = ['TIME', String(deliveredAt), 'RETRYCOUNT', String(deliveries), 'JUSTID', 'FORCE'];
-        const isReleased = consumer === '' && Number(deliveredAt) === 0;
+        const isReleased = consumer === '' && deliveredAt === 0;
         yield isReleased
           ? ['XNACK', key, name, 'FAIL', 'IDS', '1', formatId(id), 'RETRYCOUNT', String(deliveries), 'FORCE']
           : ['XCLAIM', key, name, consumer, '0', formatId(id), ...delivery];

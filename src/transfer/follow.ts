@@ -62,7 +62,9 @@ export class Follower {
   async #prepareRetry(error: unknown): Promise<void> {
     if (this.#lastCopier === null || error instanceof Diverged)
       throw error instanceof Interrupted
-        ? new CommandError(`${error.message}; nothing was changed, so run this command again`)
+        ? new CommandError(
+            `${error.message}; nothing was changed. Check the log of Redis, which may need a larger client-output-buffer-limit, and run this command again`,
+          )
         : error;
     if (error instanceof TransferEnded) return;
     if (error instanceof CommandError)

@@ -43,6 +43,8 @@ export class Diverged extends CommandError {
 
 const notStarted: Objection = (direction) =>
   `no ${direction} is in progress; start it with kvorum ${direction} redis://… --follow`;
+const nothingToUndo: Objection = (direction) =>
+  `the cluster has no ${direction}${direction === 'import' ? '; to resume a Redis that an abandoned one has paused, add --force' : ''}`;
 const isLive: Objection = (direction, status) =>
   `${describe(status)} has finished with a cutover, and another would overwrite live data; if that is intended, run kvorum ${direction} --abandon first`;
 const hasDiverged: Objection = (direction, status) =>
@@ -74,7 +76,7 @@ const TABLE: { readonly [Request in keyof Actions]: Record<Phase, Actions[Reques
     finished: 'none',
   },
   undo: {
-    idle: notStarted,
+    idle: nothingToUndo,
     copying: 'release',
     following: 'release',
     diverged: 'cancel',
@@ -98,7 +100,9 @@ export function actionFor<Request extends keyof Actions>(
   status: TransferStatus | null,
 ): Actions[Request] {
   if (status?.isFinished === false && status.direction !== direction)
-    throw new CommandError(`${describe(status)} is in progress; end it with --cutover or --abandon`);
+    throw new CommandError(
+      `${describe(status)} is in progress; end it with kvorum ${status.direction} --cutover or --abandon`,
+    );
   const action: Actions[Request] | Objection = TABLE[request][phaseOf(direction, status)];
   if (typeof action === 'function') throw new CommandError(action(direction, status));
   return action;

@@ -58,7 +58,8 @@ const FAULTS: Record<string, (world: World) => unknown> = {
   'the tool is killed': ({ tool }) => tool.kill('SIGKILL'),
   'the primary restarts empty': ({ redis }) => redis.primary.restart(),
   'the node is paused': (world) => world.later(freeze(world.cluster.nodes[0]!.process!)),
-  'Redis fails over': ({ redis }) => redis.failOver().then(() => promotion(redis.replica)),
+  // A paused server holds back the commands of its Sentinel, so the failover may not complete.
+  'Redis fails over': ({ redis }) => redis.failOver().then(() => sleep(FREEZE_MS)),
   'the tool is paused': (world) => world.later(freeze(world.tool)),
   async 'a foreign client writes'({ isImport, redis, cluster, acknowledged }) {
     if (isImport) expect(await call(cluster.nodes[0]!, 'SET', 'foreign', '1')).toMatch(/^-READONLY/);

@@ -67,6 +67,24 @@ describe.runIf(hasRedis)('an import', () => {
     expect(await call(node, 'FCALL', 'ours', '0')).toBe(1);
   });
 
+  test('with --scan stops when the notifications are turned off', async () => {
+    const [redis, , transfer] = await pair([EVENTS]);
+    const copier = await transfer.follow('import', '--scan');
+    await call(redis, 'CONFIG', 'SET', 'notify-keyspace-events', '');
+    await expectStop(copier, /needs keyspace notifications/);
+  });
+
+  test('is compared without making a nearly full Redis evict keys', async () => {
+    const [redis, node, transfer] = await pair(['maxmemory-policy allkeys-lru', 'rdbcompression no']);
+    await call(redis, 'EVAL', "for i = 1, 400 do redis.call('SET', i, string.rep('x', 50000)) end", '0');
+    await transfer.follow('import');
+    const used = Number(/used_memory:(\d+)/.exec(await call<string>(redis, 'INFO', 'memory'))![1]);
+    await call(redis, 'CONFIG', 'SET', 'maxmemory', String(used + 1_500_000));
+    expect(await transfer.run('import', '--check')).toContain('close to its maxmemory');
+    await transfer.run('import', '--cutover');
+    expect(await call(node, 'DBSIZE')).toBe(400);
+  });
+
   test('continues while Redis accepts no new clients', async () => {
     const [redis, node, transfer] = await pair();
     await transfer.follow('import');
@@ -122,6 +140,24 @@ describe.runIf(hasRedis)('the cutover', () => {
     await replica.program.stop();
     expect(await transfer.fail('import', '--cutover')).toContain('forbids SENTINEL SET');
     expect(await call(primary, 'SET', 'key', '1')).toBe('OK');
+    expect(await transfer.run('import', '--cutover', '--partial-fence')).toContain(
+      "a Sentinel can't be suspended",
+    );
+    await call(primary, 'CLIENT', 'UNPAUSE');
+    expect(await transfer.fail('import', '--cutover')).toContain('no longer paused');
+  });
+
+  test('can be undone through the Sentinels if both its process and the primary have died', async () => {
+    const [service, node] = await Promise.all([startSentinelService(), startNode()]);
+    const transfer = new Transfer(service.url, node);
+    const copier = await transfer.follow('import');
+    const gate = await startGate(node, /FINISH/, () => cutover.stop().then(() => copier.ended));
+    const cutover = new Transfer(service.url, gate).start('import', '--cutover');
+    await cutover.ended;
+    await service.primary.program.stop();
+    await transfer.run('import', '--undo');
+    await until('a failover', async () => (await service.request('SET', 'key', '1')) === 'OK');
+    await holds(node, 'key', '1');
   });
 
   test('is cancelled by the copier if its process dies with Redis paused for good', async () => {
@@ -132,6 +168,25 @@ describe.runIf(hasRedis)('the cutover', () => {
     await says(copier, /did not finish and was cancelled/);
     expect(await call(primary, 'SET', 'key', '1')).toBe('OK');
     expect(await settingsOf(sentinel)).toEqual(['5000', '1']);
+  });
+
+  test('waits for the copier for longer than the idle timeout of Redis', async () => {
+    const [redis, , transfer] = await pair(['timeout 2']);
+    const { child } = await transfer.follow('import');
+    child.kill('SIGSTOP');
+    await call(redis, 'SET', 'key', '1');
+    await Promise.all([transfer.run('import', '--cutover'), sleep(5000).then(() => child.kill('SIGCONT'))]);
+    expect(await tryCall(redis, 'SET', 'key', '2')).toBeUndefined();
+  });
+
+  test('is undone with --force if the cluster is lost', async () => {
+    const [redis, cluster] = [await startRedis(), await startCluster(1)];
+    const transfer = new Transfer(redis.url, await cluster.leader());
+    await transfer.follow('import');
+    await transfer.run('import', '--cutover');
+    await cluster.killAll();
+    await transfer.run('import', '--undo', '--force');
+    expect(await call(redis, 'SET', 'key', '1')).toBe('OK');
   });
 
   test('is rejected if the data differs', async () => {
@@ -152,6 +207,9 @@ describe.runIf(hasRedis)('the cutover', () => {
     await transfer.run('import', '--cutover');
     await call(node, 'SET', 'key', '1');
     expect(await transfer.fail('import', '--undo', '--force')).toContain('has changed since the cutover');
+    expect(
+      await transfer.fail('import', '--undo', '--force', '--user', 'nobody', '--password', 'wrong'),
+    ).toContain('WRONGPASS');
     expect(await tryCall(redis, 'SET', 'key', '2')).toBeUndefined();
     const copier = await transfer.follow('export');
     await transfer.run('export', '--cutover');

@@ -17,6 +17,7 @@ export interface LiveFlags extends RedisFlags, JsonFlag {
   readonly check?: true;
   readonly cutover?: true;
   readonly compare?: boolean;
+  readonly partialFence?: true;
   readonly undo?: true;
   readonly force?: true;
   readonly abandon?: true;

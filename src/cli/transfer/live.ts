@@ -7,7 +7,7 @@ import type { ClientTarget } from '../target/target.ts';
 import { readUrls } from '../target/urls.ts';
 import { note, print } from '../visible.ts';
 import { abilitiesOf } from '../../transfer/cluster/abilities.ts';
-import { ClusterLink } from '../../transfer/cluster/cluster-link.ts';
+import { ClusterLink, ClusterUnavailable } from '../../transfer/cluster/cluster-link.ts';
 import type { CompareFlags, LiveFlags, RedisFlags } from './flags.ts';
 import { compareAndReport } from './compare.ts';
 import {
@@ -23,8 +23,8 @@ import { Follower } from '../../transfer/follow.ts';
 import type { Job } from '../../transfer/attempt.ts';
 import { forceCutover, type ForcedResult } from '../../transfer/cutover/force.ts';
 import { undoCutover } from '../../transfer/cutover/undo.ts';
-import { removeFence } from '../../transfer/redis/fence.ts';
-import { labelOf, type RedisTarget } from '../../transfer/redis/node.ts';
+import { removeFenceAt } from '../../transfer/redis/release.ts';
+import type { RedisTarget } from '../../transfer/redis/node.ts';
 import { type Direction, phaseOf } from '../../transfer/state-machine.ts';
 
 const SPOOL_DEFAULT = '4gb';
@@ -39,13 +39,7 @@ export async function transferLive(
 ): Promise<void> {
   const spoolBytesMax = readFlag('--spool', flags.spool ?? SPOOL_DEFAULT, size(2 ** 20, 2 ** 50));
   await withLinks(cluster, async (open) => {
-    if (
-      flags.undo === true &&
-      flags.force === true &&
-      (await open()
-        .then(statusOf)
-        .catch(() => null)) === null
-    )
+    if (flags.undo === true && flags.force === true && !(await hasTransfer(open)))
       return releaseRedis(await redisTargetOf(url ?? '', flags), flags);
     const link = await open();
     const context = { direction, link, clusterId: await requireTransfers(link), flags, note };
@@ -120,7 +114,7 @@ function reportFinished(direction: Direction, flags: LiveFlags): void {
 
 async function undo(target: RedisTarget, options: CutoverOptions, flags: LiveFlags): Promise<void> {
   const { direction } = options;
-  await withRedis(target, (redis) => undoCutover(direction, redis, labelOf(target), options));
+  await undoCutover(direction, target, options);
   const state =
     direction === 'import'
       ? 'Redis accepts writes, and the cluster is read-only'
@@ -130,9 +124,20 @@ async function undo(target: RedisTarget, options: CutoverOptions, flags: LiveFla
   ]);
 }
 
+/** False if no node responds. A node that rejects the login may well be serving clients. */
+async function hasTransfer(open: () => Promise<ClusterLink>): Promise<boolean> {
+  try {
+    return (await statusOf(await open())) !== null;
+  } catch (error) {
+    if (!(error instanceof ClusterUnavailable)) throw error;
+    note(`warning: the cluster counts as lost: ${error.message}`);
+    return false;
+  }
+}
+
 /** `--undo --force`, if the cluster can't be asked or has no transfer. */
 async function releaseRedis(target: RedisTarget, flags: LiveFlags): Promise<void> {
-  for (const warning of await withRedis(target, removeFence)) note(`warning: ${warning}`);
+  for (const warning of await removeFenceAt(target)) note(`warning: ${warning}`);
   print(flags, { undone: true }, [
     'Redis accepts writes, and has none that the cluster has accepted. Make sure that no client uses the cluster',
   ]);

@@ -8,6 +8,7 @@ import type { Redis } from '../redis/redis.ts';
 import type { Findings } from './findings.ts';
 
 const NEEDS_EVENTS = 'set notify-keyspace-events to EA at Redis';
+export const NOTIFICATIONS_OFF: string = `--scan needs keyspace notifications; ${NEEDS_EVENTS}`;
 /** A paused server rejects a write at once, and holds back one that it allows. */
 const PAUSED_MS = 500;
 
@@ -111,11 +112,18 @@ async function checkNotifications(redis: Redis, found: Findings): Promise<void> 
       ['PSUBSCRIBE', '__keyevent@*__:*'],
     ]));
   if (reason !== null) found.errors.push(`${reason}, which --scan needs`);
+  const isOn = await hasNotifications(redis);
+  if (isOn === null)
+    found.unexamined.push(`keyspace notifications (the settings of Redis can't be read); ${NEEDS_EVENTS}`);
+  else if (!isOn) found.errors.push(NOTIFICATIONS_OFF);
+}
+
+/** Null if the setting can't be read. */
+export async function hasNotifications(redis: Redis): Promise<boolean | null> {
   const settings = await redis.each(
     async (node) => itemsOf(await node.tryCall('CONFIG', 'GET', 'notify-keyspace-events'))[1],
   );
-  if (settings.some((classes) => typeof classes !== 'string'))
-    found.unexamined.push(`keyspace notifications (the settings of Redis can't be read); ${NEEDS_EVENTS}`);
-  else if (settings.some((classes) => !/A.*E|E.*A/.test(classes as string)))
-    found.errors.push(`--scan needs keyspace notifications; ${NEEDS_EVENTS}`);
+  return settings.every((classes) => typeof classes === 'string')
+    ? settings.every((classes) => /A.*E|E.*A/.test(classes))
+    : null;
 }

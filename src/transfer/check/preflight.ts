@@ -11,7 +11,7 @@ import { contentsAtRisk } from '../data/contents-at-risk.ts';
 import { DataSet, inDatabase } from '../data/data-set.ts';
 import { RESHARDED } from '../import/replication.ts';
 import { callsIn, sumOf } from '../redis/counters.ts';
-import { Fence } from '../redis/fence.ts';
+import { Fence, isPaused } from '../redis/fence.ts';
 import { failureOf } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
 import { Service } from '../redis/service.ts';
@@ -28,12 +28,14 @@ const BUILT_IN_MODULES: readonly string[] = ['rejson', 'json', 'lua'];
 const SUPPORTED_TYPES: ReadonlySet<string> = new Set(
   'none string list set zset hash stream ReJSON-RL MBbloom--'.split(' '),
 );
+const PAUSED_MS = 1000;
 const SAMPLED_KEYS_MAX = 20_000;
 /** Commands that only replicas, Sentinels and operators send. */
 const OPERATOR_COMMAND =
   /^(?:psync|sync|replconf|replicaof|slaveof|failover|debug|module|cluster|config|bg|restore-)/;
 /** Memory that a key takes in the cluster besides its bytes, and what Redis takes for it. */
 const EXTRA_KEY_BYTES = 64;
+const FULL_SHARE = 0.9;
 /** The backlog should outlast a restart of this process. */
 const BACKLOG_SECONDS_MIN = 60;
 
@@ -60,6 +62,7 @@ export async function preflight(subject: CheckedImport): Promise<Findings> {
   const { redis, link, found } = check;
   await checkCluster(check);
   await checkCapacity(check);
+  checkFreeMemory(check);
   await found.examine('the types of the keys', () => checkTypes(check));
   await found.examine('function libraries', () => checkLibraries(check));
   checkUsage(check);
@@ -118,7 +121,18 @@ async function checkCapacity({ redis, link, abilities, infos, found }: Check): P
     found.warnings.push(`${memory}, where it may take twice as much; ${remedy}`);
 }
 
-/** Looks at the keys, because Redis 8 loads modules whether or not they are used. */
+function checkFreeMemory({ infos, found }: Check): void {
+  const isNearlyFull = infos.some((info) => {
+    const limit = Number(info.get('maxmemory'));
+    return limit > 0 && Number(info.get('used_memory')) > FULL_SHARE * limit;
+  });
+  if (isNearlyFull)
+    found.warnings.push(
+      'Redis is close to its maxmemory, so replication and comparisons may make it evict keys, and an export back to it would stop; raise that setting',
+    );
+}
+
+/** Samples the keys, because Redis 8 loads modules whether or not they are used. */
 async function checkTypes({ redis, infos, flags, found }: Check): Promise<void> {
   const modules = await redis.primaries[0].node.tryCall('MODULE', 'LIST');
   const hasOthers = itemsOf(modules).some(
@@ -176,7 +190,11 @@ function checkUsage({ redis, abilities, infos, flags, found }: Check): void {
     found.warnings.push(
       `${scripts} cached scripts are not copied; clients that do not handle NOSCRIPT need SCRIPT LOAD`,
     );
-  if ((redis.isCluster || flags.scan === true) && used.some((name) => name.endsWith('publish')))
+  if (
+    (redis.isCluster || flags.scan === true) &&
+    sumOf(infos, 'pubsub_channels') + sumOf(infos, 'pubsub_patterns') + sumOf(infos, 'pubsubshard_channels') >
+      Number(redis.entry.role === 'sentinel')
+  )
     found.warnings.push(
       'published messages are not forwarded from this Redis; move subscribers only after the cutover',
     );
@@ -211,6 +229,13 @@ function checkReplication({ infos, found }: Check): void {
 }
 
 async function checkCutover(service: Service, found: Findings): Promise<void> {
+  if (
+    (await isPaused(service.redis, PAUSED_MS)) === true ||
+    (await Promise.all(service.sentinels.map((each) => each.isSuspended()))).includes(true)
+  )
+    found.warnings.push(
+      'Redis is paused, or its Sentinels are suspended; if an earlier cutover has left it so, run --undo --force',
+    );
   const gaps = await Fence.plan(service).then(
     (fence) => fence.gaps,
     (error: unknown) => [failureOf(error)],

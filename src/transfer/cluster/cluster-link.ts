@@ -32,6 +32,9 @@ interface LinkOptions extends Credentials {
   readonly addresses?: readonly Address[];
 }
 
+/** No node has responded, or none has accepted a command in time. */
+export class ClusterUnavailable extends CommandError {}
+
 export class ClusterLink {
   /** If set, the link reports here that the cluster has accepted nothing for long, and keeps retrying. */
   onOutage: ((message: string) => void) | null = null;
@@ -67,7 +70,7 @@ export class ClusterLink {
       const reasons = errors.map(({ message }) => message).join('; ');
       throw (
         errors.find((error) => error instanceof NotAdmitted) ??
-        new CommandError(`${reasons}; ${ADDRESS_REMEDY}`)
+        new ClusterUnavailable(`${reasons}; ${ADDRESS_REMEDY}`)
       );
     });
     return link;
@@ -142,7 +145,7 @@ export class ClusterLink {
         if (!(error instanceof TryAgain || error instanceof ConnectionLost)) throw error;
         if (performance.now() > deadline) {
           const message = `${problem} for ${RETRY_TIMEOUT_MS / 1000} s; last error: ${error.message}`;
-          if (this.onOutage === null) throw new CommandError(message);
+          if (this.onOutage === null) throw new ClusterUnavailable(message);
           this.onOutage(message);
         }
       }

@@ -35,7 +35,7 @@ const STOP_MS_MAX = 10_000;
 export interface CutoverOptions extends CutoverContext {
   readonly direction: Direction;
   /** `lossy`: whether differences are accepted. `compare`: false to rely on the positions alone. */
-  readonly flags: { readonly lossy?: true; readonly compare?: boolean };
+  readonly flags: { readonly lossy?: true; readonly compare?: boolean; readonly partialFence?: true };
 }
 
 export interface CutoverResult {
@@ -57,7 +57,7 @@ export async function cutOver(redis: Redis, options: CutoverOptions): Promise<Cu
 /** The process of the cutover may have died before its last check. */
 async function verifyFinished(
   redis: Redis,
-  { direction, clusterId, note }: CutoverOptions,
+  { direction, clusterId }: CutoverOptions,
   status: TransferStatus,
 ): Promise<void> {
   const [sealed, current] = [new Identity(status.identity), await Identity.of(redis, clusterId)];
@@ -70,10 +70,14 @@ async function verifyFinished(
   if (direction === 'export') return;
   if (!current.hasDataOf(sealed))
     throw new CommandError(
-      `${finished}, but Redis has since accepted writes that the cluster does not have; see kvorum compare, or go back with --undo`,
+      `${finished}, but Redis has since accepted writes that the cluster does not have; see kvorum compare, or go back with --undo if no client has written to the cluster`,
     );
   if ((await isPaused(redis)) === false)
-    note('warning: Redis is no longer paused, and writes there are lost');
+    throw new CommandError(
+      `${finished}, but Redis is no longer paused, and writes there would be lost; stop it, or go back with --undo`,
+    );
+  if (redis.entry.role === 'sentinel' || redis.isCluster)
+    await Service.with(redis, (service) => service.requireNoFailover());
 }
 
 class Cutover {
@@ -107,7 +111,10 @@ class Cutover {
       if (direction === 'import') await checkClients(service, link, found);
       const handover =
         direction === 'import'
-          ? await importHandover(service, options, this.#isByScan)
+          ? await importHandover(service, options, {
+              byScan: this.#isByScan,
+              allowsGaps: flags.partialFence === true,
+            })
           : exportHandover(service, options);
       for (const warning of [...found.warnings, ...handover.warnings]) note(`warning: ${warning}`);
       await approach(link, redis, LAG_MS_MAX);
@@ -181,7 +188,7 @@ class Cutover {
     const outcome = await cancelCutover(link, this.#name).catch(() => 'unknown' as const);
     if (outcome === 'replaced') return 'another cutover has taken over';
     if (outcome === 'unknown')
-      return `the outcome is unknown, and the source may still reject writes. When the cluster is back, run the cutover again, or --undo${direction === 'import' ? '; if it is lost, --undo --force' : ''}`;
+      return `the outcome is unknown, and the source may still reject writes or not fail over. When the cluster is back, run the cutover again, or --undo${direction === 'import' ? '; if it is lost, --undo --force' : ''}`;
     const obstacle =
       outcome === 'finished' && (await revertCutover(link, this.#name).then(() => false, failureOf));
     if (obstacle)

@@ -12,7 +12,7 @@ import {
 import { failureOf } from '../redis/node.ts';
 import { actionFor, phaseOf } from '../state-machine.ts';
 import { awaitStatus } from './catch-up.ts';
-import type { CutoverContext } from './steps.ts';
+import { type CutoverContext, FORCED } from './steps.ts';
 
 export interface ForcedResult {
   /** The cluster has the writes of Redis up to about this time. */
@@ -28,7 +28,7 @@ export async function forceCutover({ link, note }: CutoverContext): Promise<Forc
     throw new CommandError(
       'the import has not copied all keys; run it again, or delete the copy with --abandon',
     );
-  const name = randomUUID();
+  const name = FORCED + randomUUID();
   await transferCall(link, 'CUTOVER', 'BEGIN', name);
   const isOver = (current: TransferStatus): boolean =>
     positionOf(current, CONFIRMED_CUTOVER) === name ||

@@ -1,5 +1,4 @@
 /** The parts of a cutover that differ between an import and an export. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import {
   CONFIRMED_CUTOVER,
@@ -13,13 +12,14 @@ import { changeSinceRecord, OTHER_CLIENTS } from '../export/write-audit.ts';
 import { identityOfImport, isByScan, observe, sourcesOf, whyUnrelated } from '../import/lineage.ts';
 import { RESHARDED } from '../import/replication.ts';
 import { countersOf, Identity } from '../redis/counters.ts';
-import { Fence, isPaused, lowerFence } from '../redis/fence.ts';
+import { Fence, isPaused } from '../redis/fence.ts';
 import type { Redis } from '../redis/redis.ts';
 import type { Service } from '../redis/service.ts';
 import { awaitStatus, catchUp } from './catch-up.ts';
 import { type CutoverContext, preparing } from './steps.ts';
+import { releaseService } from '../redis/release.ts';
 
-const POLL_MS = 5;
+const REPLICAS_MS_MAX = 5000;
 
 export interface Handover {
   readonly warnings: readonly string[];
@@ -58,11 +58,11 @@ export async function requireSameRedis(
 export async function importHandover(
   service: Service,
   context: CutoverContext,
-  byScan: boolean,
+  { byScan, allowsGaps }: { readonly byScan: boolean; readonly allowsGaps: boolean },
 ): Promise<Handover> {
   const { redis } = service;
   const { link, clusterId } = context;
-  const fence = await Fence.plan(service);
+  const fence = await Fence.plan(service, allowsGaps);
   let fenced: Identity;
   const seal = async (): Promise<Identity> => {
     await fence.makeFinal();
@@ -91,7 +91,7 @@ export async function importHandover(
       if ((await isPaused(redis)) === false) throw new CommandError('Redis is no longer paused');
       await seal();
     },
-    release: () => lowerFence(service),
+    release: () => releaseService(service),
   };
 }
 
@@ -105,7 +105,12 @@ export function exportHandover(service: Service, context: CutoverContext): Hando
     async drain(name, check) {
       await transferCall(link, 'CUTOVER', 'BEGIN', name);
       await awaitStatus({ link, check }, ({ firstChange }) => firstChange === null);
-      await awaitReplicas(service, check);
+      // Otherwise a failover of Redis would lose writes that the cluster has acknowledged.
+      const lagging = await service.awaitReplicas(REPLICAS_MS_MAX);
+      if (lagging !== undefined)
+        throw new CommandError(
+          `the replica ${lagging.name} is not in sync with its primary; run the cutover again when it is, or stop it`,
+        );
     },
     async seal() {
       const [status, counters] = [await requireSameRedis(redis, context), await countersOf(redis)];
@@ -127,20 +132,4 @@ export function exportHandover(service: Service, context: CutoverContext): Hando
     },
     release: async () => [],
   };
-}
-
-/** Waits until a failover of Redis would lose none of the writes that the cluster has acknowledged. */
-async function awaitReplicas({ redis, replicas }: Service, check: () => void): Promise<void> {
-  const offsets = new Map((await observe(redis)).map(({ replicationId, offset }) => [replicationId, offset]));
-  for (const replica of replicas)
-    for (; ; await sleep(POLL_MS)) {
-      const info = await replica.info('replication');
-      const wanted = offsets.get(info.get('master_replid') ?? '') ?? Infinity;
-      if (info.get('role') === 'master' || Number(info.get('master_repl_offset')) >= wanted) break;
-      if (info.get('master_link_status') === 'down')
-        throw new CommandError(
-          `the replica ${replica.name} is not in sync with its primary; run the cutover again when it is, or stop it`,
-        );
-      check();
-    }
 }

@@ -3,8 +3,11 @@ import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { requireTransfers, statusOf, transferCall } from '../cluster/copier.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Note } from '../reporter.ts';
+import { CommandError } from '../../common/command-error.ts';
 
 const PREPARING = 'preparing:';
+/** The prefix of a cutover that does not touch Redis. */
+export const FORCED = 'forced:';
 
 export interface CutoverContext {
   readonly link: ClusterLink;
@@ -33,6 +36,13 @@ export async function cancelCutover(
   const status = await statusOf(link);
   if (status === null || status.cutover === '') return 'cancelled';
   return status.isFinished && status.cutover === name ? 'finished' : 'replaced';
+}
+
+export async function requireNoCutover(link: ClusterLink): Promise<void> {
+  if ((await statusOf(link))?.cutover)
+    throw new CommandError(
+      'a cutover is running or has just finished; run this command again when it has ended',
+    );
 }
 
 /** Reopens a finished transfer. Throws if the cluster has accepted a write since. */

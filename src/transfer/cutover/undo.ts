@@ -2,32 +2,39 @@
 import { CommandError } from '../../common/command-error.ts';
 import { statusOf, type TransferStatus } from '../cluster/copier.ts';
 import { observe, sourcesOf, whyUnrelated } from '../import/lineage.ts';
-import { Identity } from '../redis/counters.ts';
-import { removeFence } from '../redis/fence.ts';
-import { failureOf } from '../redis/node.ts';
-import type { Redis } from '../redis/redis.ts';
+import { countersOf, Identity } from '../redis/counters.ts';
+import { removeFenceAt } from '../redis/release.ts';
+import { failureOf, labelOf, type RedisTarget } from '../redis/node.ts';
+import { Redis } from '../redis/redis.ts';
 import { actionFor, type Direction } from '../state-machine.ts';
-import { cancelCutover, type CutoverContext, revertCutover } from './steps.ts';
+import { cancelCutover, type CutoverContext, requireNoCutover, revertCutover } from './steps.ts';
+import { changeSinceRecord } from '../export/write-audit.ts';
 
-/** `label`: the operator's name for Redis. */
 export async function undoCutover(
   direction: Direction,
-  redis: Redis,
-  label: string,
+  target: RedisTarget,
   context: CutoverContext,
 ): Promise<void> {
   const { link, note } = context;
   const found = await statusOf(link);
   const action = actionFor('undo', direction, found);
   const status = found as TransferStatus;
-  if (direction === 'import' && (action === 'revert' || label !== status.peer)) {
-    const reason = whyUnrelated(sourcesOf(status), await observe(redis));
-    if (reason !== null) throw new CommandError(`${reason}; nothing was changed`);
+  // An unfinished cutover can be undone even if the primary is down.
+  if (action === 'revert' || labelOf(target) !== status.peer) {
+    const redis = await Redis.openWhenReady(target);
+    try {
+      const reason = direction === 'import' ? whyUnrelated(sourcesOf(status), await observe(redis)) : null;
+      if (reason !== null) throw new CommandError(`${reason}; nothing was changed`);
+      if (action === 'revert') await revert(redis, status, context);
+    } finally {
+      redis.close();
+    }
   }
-  if (action === 'revert') await revert(redis, status, context);
-  else if (action === 'cancel' && (await cancelCutover(link, status.cutover)) !== 'cancelled')
-    throw new CommandError('the cutover is still running; run this command again when it has ended');
-  if (direction === 'import') for (const warning of await removeFence(redis)) note(`warning: ${warning}`);
+  if (action === 'cancel') await cancelCutover(link, status.cutover);
+  if (direction === 'export') return requireNoCutover(link);
+  const warnings = await removeFenceAt(target, () => requireNoCutover(link));
+  for (const warning of warnings) note(`warning: ${warning}`);
+  if (warnings.length > 0) note('warning: the undo may be incomplete; remove these causes, and run it again');
 }
 
 async function revert(
@@ -39,7 +46,11 @@ async function revert(
   const remedy = isImport
     ? 'go back with kvorum export redis://… --follow, which keeps the writes of the cluster'
     : 'go back with kvorum import redis://… --follow --replace, or drop the writes of Redis with kvorum export --abandon';
-  if (!isImport && !(await Identity.of(redis, clusterId)).hasDataOf(new Identity(status.identity)))
+  const counters = await countersOf(redis);
+  const isUnchanged = (await Identity.of(redis, clusterId, counters)).hasDataOf(
+    new Identity(status.identity),
+  );
+  if (!isImport && (!isUnchanged || changeSinceRecord(status, counters) !== null))
     throw new CommandError(`Redis has changed since the cutover, or is another one; ${remedy}`);
   await revertCutover(link, status.cutover).catch((error: unknown) => {
     throw new CommandError(`${failureOf(error)}; ${remedy}`, { cause: error });

@@ -13,6 +13,8 @@ import { type ExpirySource, inGroups, isLock, type Read, readEach } from './scan
 
 /** A value that takes more memory is read in pieces. */
 const DUMP_BYTES_MAX: number = 4 * 1024 * 1024;
+/** Replies count towards the `maxmemory` of Redis, so large ones would make it evict keys. */
+const GROUP_BYTES_MAX: number = 256 * 1024;
 /** How far an expiry time that was derived from a TTL may be from its copy. */
 const TTL_TOLERANCE_MS = 1000;
 const NO_PRODUCERS: Producers = { limits: null, hasMessages: false };
@@ -46,7 +48,7 @@ export async function* readKeys(
   purpose: Purpose,
 ): AsyncGenerator<Group> {
   const toleranceMs = expiry === 'absolute' ? 0 : TTL_TOLERANCE_MS;
-  for await (const { keys, bytes } of inGroups(read, all, DUMP_BYTES_MAX)) {
+  for await (const { keys, bytes } of inGroups(read, all, GROUP_BYTES_MAX)) {
     const found = new Map<string, StoredKey>();
     const isLarge = bytes > DUMP_BYTES_MAX;
     for (const { key, reply, expiresAt } of await readEach(read, isLarge ? 'EXISTS' : 'DUMP', keys, expiry)) {

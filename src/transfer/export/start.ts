@@ -7,12 +7,13 @@ import { DIVERGED, LEFT_OUT, positionOf, type TransferStatus } from '../cluster/
 import { contentsAtRisk } from '../data/contents-at-risk.ts';
 import { DataSet } from '../data/data-set.ts';
 import { countersOf, Identity } from '../redis/counters.ts';
-import { isPaused, removeFence } from '../redis/fence.ts';
+import { isPaused } from '../redis/fence.ts';
 import { labelOf } from '../redis/node.ts';
 import { Redis } from '../redis/redis.ts';
 import { Diverged } from '../state-machine.ts';
 import { applicationsAt, replaceEarlierExports } from './clients.ts';
 import { changeSinceRecord, hasWriteRecord, OTHER_CLIENTS, WriteAudit } from './write-audit.ts';
+import { removeFence } from '../redis/release.ts';
 
 /** Starts the copier, and makes Redis writable. Throws before any change if Redis must not be overwritten. */
 export async function startExport(attempt: Attempt): Promise<WriteAudit> {

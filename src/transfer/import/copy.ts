@@ -132,6 +132,9 @@ export class Copy {
     const keep = this.isComplete
       ? 'keep them with --cutover --force, which loses any later writes at Redis'
       : 'save that incomplete copy first with kvorum export <file>';
-    throw new Diverged(reason, `${sizes}; pass --replace to delete those and copy Redis again, or ${keep}`);
+    throw new Diverged(
+      reason,
+      `${sizes}; if the URL is right (the import is from ${this.#status?.peer}), pass --replace to delete those and copy Redis again, or ${keep}`,
+    );
   }
 }

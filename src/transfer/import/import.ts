@@ -4,15 +4,15 @@ import { CommandError } from '../../common/command-error.ts';
 import type { Attempt } from '../attempt.ts';
 import { checkResumption, preflight } from '../check/preflight.ts';
 import { abilitiesOf } from '../cluster/abilities.ts';
-import { cancelCutover } from '../cutover/steps.ts';
-import { removeFence } from '../redis/fence.ts';
+import { cancelCutover, FORCED, requireNoCutover } from '../cutover/steps.ts';
+import { removeFenceAt } from '../redis/release.ts';
 import { failureOf } from '../redis/node.ts';
 import { Copy, type ImportAttempt } from './copy.ts';
 import { followNotifications } from './notifications.ts';
 import { followReplication } from './replication.ts';
 
 const TICK_MS = 1000;
-/** A cutover that has had all writes for this many ticks has lost its process. */
+/** A cutover that is open for this many ticks has lost its process. */
 const ORPHAN_TICKS = 30;
 
 /** Runs until it fails, or the attempt ends. */
@@ -35,18 +35,25 @@ async function requirePreconditions(attempt: ImportAttempt): Promise<void> {
 }
 
 /** Otherwise a cutover that is killed would leave Redis without failovers, or even paused. */
-async function cancelOrphanedCutovers({ copier, link, redis, reporter, signal }: Attempt): Promise<void> {
+async function cancelOrphanedCutovers({
+  copier,
+  link,
+  redis,
+  reporter,
+  flags,
+  signal,
+}: Attempt): Promise<void> {
   for (let [name, ticks] = ['', 0]; ; await sleep(TICK_MS, null, { signal })) {
     if (copier.cutover !== name) [name, ticks] = [copier.cutover, 0];
-    if (name === '' || (copier.behindMs?.() ?? Infinity) > TICK_MS || ++ticks < ORPHAN_TICKS) continue;
-    await redis
-      .withCurrent(async (current) => {
-        if ((await cancelCutover(link, name)) !== 'cancelled') return;
-        for (const warning of await removeFence(current)) reporter.warn(warning);
-        reporter.note('a cutover did not finish and was cancelled; Redis accepts writes again');
-      })
-      .catch((error: unknown) =>
-        reporter.warn(`a cutover did not finish; run kvorum import --undo (${failureOf(error)})`),
-      );
+    const isComparing = flags.scan === true && (copier.behindMs?.() ?? Infinity) > TICK_MS;
+    if (name === '' || name.startsWith(FORCED) || isComparing || ++ticks < ORPHAN_TICKS) continue;
+    try {
+      if ((await cancelCutover(link, name)) !== 'cancelled') continue;
+      for (const warning of await removeFenceAt(redis.target, () => requireNoCutover(link)))
+        reporter.warn(warning);
+      reporter.note('a cutover did not finish and was cancelled; Redis accepts writes again');
+    } catch (error) {
+      reporter.warn(`a cutover did not finish; run kvorum import --undo (${failureOf(error)})`);
+    }
   }
 }

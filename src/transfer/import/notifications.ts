@@ -14,11 +14,12 @@ import { Interrupted } from '../state-machine.ts';
 import { BY_VALUE, type Copy, type ImportAttempt } from './copy.ts';
 import { observe, whyUnrelated } from './lineage.ts';
 import { isPreparing } from '../cutover/steps.ts';
+import { hasNotifications, NOTIFICATIONS_OFF } from '../check/permissions.ts';
+import { CommandError } from '../../common/command-error.ts';
 
 /** Changed keys that may wait to be copied. */
 const CHANGED_MAX = 1_000_000;
 const ROUND_MS = 20;
-const PING_MS = 5000;
 const OBSERVE_MS = 1000;
 
 /** Runs until it fails, or the attempt ends. */
@@ -29,6 +30,7 @@ export async function followNotifications(attempt: ImportAttempt, copy: Copy): P
   const changed = new ChangedKeys();
   await subscribe(attempt, changed);
   let [sources, observedAt] = [await observe(redis), performance.now()];
+  let [hasSetting, settingReadAt] = [true, 0];
   await copy.requireReplaceableBy(sources);
 
   const copyKeys = async (database: number, keys: readonly string[]): Promise<void> => {
@@ -38,22 +40,29 @@ export async function followNotifications(attempt: ImportAttempt, copy: Copy): P
     }
   };
   /** A server that becomes a replica keeps its connections, and may then load another data set. */
-  const checkSources = async (): Promise<void> => {
+  const checkSources = async (hasChanges: boolean): Promise<void> => {
+    if (performance.now() - settingReadAt > OBSERVE_MS && hasSetting) {
+      const isOn = await hasNotifications(redis);
+      if (isOn === false) throw new CommandError(NOTIFICATIONS_OFF);
+      [hasSetting, settingReadAt] = [isOn !== null, performance.now()];
+    }
     const current = await observe(redis);
     if (current.some(({ isPrimary }) => !isPrimary) || whyUnrelated(sources, current) !== null)
       throw new Interrupted('Redis has failed over');
-    [sources, observedAt] = [current, performance.now()];
+    // Pings advance the offset too, and a promoted replica need not have those.
+    sources = current.map((each, at) => (hasChanges ? each : { ...each, offset: sources[at]?.offset ?? 0 }));
+    observedAt = performance.now();
     await copy.follow(sources);
   };
   const copyChanges = async (): Promise<void> => {
     const changes = changed.take();
-    if (changes.size > 0 || performance.now() - observedAt > OBSERVE_MS) await checkSources();
+    if (changes.size > 0 || performance.now() - observedAt > OBSERVE_MS) await checkSources(changes.size > 0);
     for (const [database, keys] of changes) await copyKeys(database, [...keys]);
     if (changes.size > 0) await batches.finish(COPYING);
   };
   const copyDifferences = async (): Promise<void> => {
     for await (const { database, keys } of differences(source, DataSet.ofCluster(link), true)) {
-      if (keys.length > 0) await checkSources();
+      if (keys.length > 0) await checkSources(true);
       await copyKeys(database, keys);
       await copyChanges();
     }
@@ -113,12 +122,8 @@ async function subscribe({ redis, copier, signal }: ImportAttempt, changed: Chan
   for (const { node } of redis.primaries) {
     const subscriber = await RedisNode.open(node.address, loginOf(redis.target));
     const { connection } = subscriber;
-    const pings = setInterval(() => {
-      for (const each of [node, subscriber]) void each.ask([['PING']]).catch(() => {});
-    }, PING_MS);
     signal.addEventListener('abort', () => connection.close());
     connection.onClose = (reason) => {
-      clearInterval(pings);
       copier.fail(new Interrupted(`the subscription to changes was lost (${reason})`));
     };
     if (signal.aborted) connection.close();
@@ -132,5 +137,6 @@ async function subscribe({ redis, copier, signal }: ImportAttempt, changed: Chan
         copier.fail(new Interrupted(`over ${CHANGED_MAX} changed keys were waiting`));
     };
     await subscriber.call('PSUBSCRIBE', '__keyevent@*__:*');
+    subscriber.keepAlive();
   }
 }

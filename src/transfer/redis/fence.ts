@@ -4,27 +4,27 @@
  * paused, such as one that was away. So their failovers are suspended first.
  */
 import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { CONNECT_MS_MAX, ConnectionLost } from '../../resp-client/address.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
-import { failureOf, loginOf, RedisNode } from './node.ts';
+import { loginOf, RedisNode } from './node.ts';
 import type { Redis } from './redis.ts';
-import { Sentinel } from './sentinel.ts';
-import { Service } from './service.ts';
+import type { Sentinel } from './sentinel.ts';
+import type { Service } from './service.ts';
 
 /** Redis resumes this long after this process has died. */
-export const SHORT_PAUSE_MS = 15_000;
+const SHORT_PAUSE_MS = 15_000;
 /** Writes that a pause holds back run when it ends, so the final one must outlast every client. */
 const FINAL_PAUSE_MS: number = 365 * 24 * 3600 * 1000;
 /** A server is paused if a write takes this much longer than a login. */
 const PROBE_MS = 100;
-/** A Sentinel whose subscription was silent during a pause renews it within this time. */
-const RESUBSCRIBE_MS = 300;
+/** How long the first pause waits for replicas, which apply nothing once they are paused. */
+const REPLICAS_MS_MAX = 1000;
+const ALLOW_GAPS = 'prevent failovers yourself and pass --partial-fence';
 const USE_FORCE = 'stop all clients of Redis yourself, then pass --force';
 
 export class Fence {
-  /** What the fence can't cover, and no automatic failover can make use of. */
+  /** What the fence can't cover. */
   readonly gaps: readonly string[];
   readonly #service: Service;
   readonly #sentinels: readonly Sentinel[];
@@ -44,8 +44,8 @@ export class Fence {
     this.gaps = gaps;
   }
 
-  /** Changes nothing. Throws if the fence would not hold. */
-  static async plan(service: Service): Promise<Fence> {
+  /** Changes nothing. Throws if a failover could get past the fence, unless gaps are allowed. */
+  static async plan(service: Service, allowsGaps = false): Promise<Fence> {
     const { redis } = service;
     const [forbidden] = (await redis.each(whyNoPause)).filter((reason) => reason !== null);
     if (forbidden !== undefined) throw new CommandError(`${forbidden}; ${USE_FORCE}`);
@@ -55,16 +55,17 @@ export class Fence {
     for (const sentinel of service.sentinels)
       if (await sentinel.canSuspend()) sentinels.push(sentinel);
       else unsuspended.push(`${sentinel.node.name} forbids SENTINEL SET`);
-    if (service.sentinels.length === 0 && unsuspended.length > 0)
+    if (!allowsGaps && service.sentinels.length === 0 && unsuspended.length > 0)
       throw new CommandError(
-        `Redis has Sentinels, and none can be asked (${unsuspended[0]}); name them in the URL instead of the primary, or ${USE_FORCE}`,
+        `Redis has Sentinels, and none can be asked (${unsuspended[0]}); check SENTINEL_AUTH, name them in the URL instead of the primary, or ${ALLOW_GAPS}`,
       );
     const quorums = await Promise.all(service.sentinels.map((sentinel) => sentinel.quorum()));
-    const canFailOver = unsuspended.length >= Math.min(...quorums);
-    if (unpaused.length > 0 && (redis.isCluster || canFailOver))
+    const canFailOver =
+      quorums.length === 0 ? unsuspended.length > 0 : unsuspended.length >= Math.min(...quorums);
+    if (!allowsGaps && unpaused.length > 0 && (redis.isCluster || canFailOver))
       throw new CommandError(
         `a replica of Redis can't be paused, and a failover could promote it (${[...unpaused, ...unsuspended].join('; ')}); ` +
-          `start it or remove it with ${redis.isCluster ? 'CLUSTER FORGET' : 'SENTINEL RESET'}, and run the cutover again; or ${USE_FORCE}`,
+          `start it or remove it with ${redis.isCluster ? 'CLUSTER FORGET' : 'SENTINEL RESET'}, and run the cutover again; or ${ALLOW_GAPS}`,
       );
     const excluded = service.replicas.filter((_, at) => reasons[at] !== null);
     return new Fence(service, sentinels, excluded, [
@@ -83,7 +84,7 @@ export class Fence {
   async raise(): Promise<void> {
     for (const node of this.#service.servers) node.timeoutMs = CONNECT_MS_MAX;
     await all(this.#sentinels.map((sentinel) => sentinel.suspend()));
-    await this.#pause(SHORT_PAUSE_MS);
+    await this.#pause(SHORT_PAUSE_MS, () => this.#service.awaitReplicas(REPLICAS_MS_MAX));
   }
 
   async renew(): Promise<void> {
@@ -92,22 +93,25 @@ export class Fence {
 
   /** Stops writes for good, also at replicas that have appeared. Throws if Redis has failed over. */
   async makeFinal(): Promise<void> {
+    const { missingReplicas } = this.#service;
+    const known = missingReplicas.length;
     await this.#service.findReplicas();
+    if (missingReplicas.length > known)
+      throw new CommandError(`a new replica can't be paused (${missingReplicas[known]})`);
+    await all(this.#sentinels.map((sentinel) => sentinel.suspend()));
     await this.#pause(FINAL_PAUSE_MS);
     this.#pausedAt = null;
     await this.#service.requireNoFailover();
   }
 
-  async #pause(ms: number): Promise<void> {
+  async #pause(ms: number, beforeReplicas?: () => Promise<unknown>): Promise<void> {
     const { redis, replicas } = this.#service;
     const previous = this.#pausedAt ?? Infinity;
     this.#pausedAt = performance.now();
-    // A paused replica does not apply the last writes of its primary, so it comes second.
-    for (const nodes of [
-      redis.primaries.map(({ node }) => node),
-      replicas.filter((node) => !this.#excluded.includes(node)),
-    ])
-      await all(nodes.map((node) => node.call('CLIENT', 'PAUSE', String(ms), 'WRITE')));
+    const pause = (node: RedisNode): Promise<unknown> => node.call('CLIENT', 'PAUSE', String(ms), 'WRITE');
+    await all(redis.primaries.map(({ node }) => pause(node)));
+    await beforeReplicas?.();
+    await all(replicas.filter((node) => !this.#excluded.includes(node)).map(pause));
     if (performance.now() - previous > SHORT_PAUSE_MS)
       throw new CommandError('the cutover was delayed, and the pause of Redis has ended meanwhile');
   }
@@ -120,45 +124,10 @@ async function all(requests: readonly Promise<unknown>[]): Promise<void> {
 }
 
 /** Tries the command with an invalid timeout. */
-async function whyNoPause(node: RedisNode): Promise<string | null> {
+export async function whyNoPause(node: RedisNode): Promise<string | null> {
   const [reply] = await node.ask([['CLIENT', 'PAUSE', 'never', 'WRITE']]);
   const isForbidden = reply instanceof ReplyError && !/not an integer/.test(reply.text);
   return isForbidden ? `${node.name} rejects CLIENT PAUSE (${reply.text})` : null;
-}
-
-/** Unpauses the servers and resumes the Sentinels, on new connections if needed. Returns the failures. */
-export async function lowerFence({ servers, sentinels, redis: { target } }: Service): Promise<string[]> {
-  const unpause = async (known: RedisNode): Promise<void> => {
-    const node = known.connection.closed ? await RedisNode.open(known.address, loginOf(target)) : known;
-    try {
-      if ((await whyNoPause(node)) === null) await node.call('CLIENT', 'UNPAUSE');
-    } finally {
-      if (node !== known) node.close();
-    }
-  };
-  const resume = async ({ node: { address }, master }: Sentinel): Promise<void> => {
-    const sentinel = await Sentinel.open({ address, master }, target);
-    await sentinel.resume().finally(() => sentinel.node.close());
-  };
-  const results = [
-    ...(await Promise.allSettled(servers.map(unpause))),
-    ...(await Promise.allSettled(sentinels.map(resume))),
-  ];
-  return results.flatMap((result) => (result.status === 'rejected' ? failureOf(result.reason) : []));
-}
-
-/** Lowers the fence that another process has raised. Returns a warning for each part that may remain. */
-export async function removeFence(redis: Redis): Promise<string[]> {
-  // Sentinels announce themselves only to a primary that is not paused.
-  await redis.each((node) => node.tryCall('CLIENT', 'UNPAUSE'));
-  if ((await isPaused(redis, CONNECT_MS_MAX)) === true)
-    throw new CommandError(`${redis.name} stays paused; allow this user CLIENT UNPAUSE`);
-  await sleep(RESUBSCRIBE_MS);
-  return Service.with(redis, async (service) =>
-    [...(await lowerFence(service)), ...service.missingReplicas, ...service.missingSentinels].map(
-      (reason) => `a replica may still be paused, or a Sentinel suspended (${reason})`,
-    ),
-  );
 }
 
 /** Whether all primaries hold back a message, as they do a write. Null if that can't be tried. */

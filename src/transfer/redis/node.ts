@@ -10,6 +10,8 @@ import { IDLE_TIMEOUT_MS, infoOf, pipeline, type Reply, ReplyError } from '../..
 const TRANSIENT =
   /^(?:ASK|BUSY|CLUSTERDOWN|LOADING|MASTERDOWN|MISCONF|MOVED|NOMASTERLINK|NOREPLICAS|READONLY|TRYAGAIN|UNBLOCKED|ERR max number of clients)\b/;
 
+const PING_MS = 1000;
+
 export interface RedisTarget {
   /** Servers or Sentinels to ask for the primaries. */
   readonly addresses: readonly Address[];
@@ -91,6 +93,17 @@ export class RedisNode {
   async tryCall(...request: string[]): Promise<Reply | undefined> {
     const [reply] = await this.ask([request]);
     return reply instanceof ReplyError ? undefined : reply;
+  }
+
+  /** Sends PINGs, so that the `timeout` of Redis does not close the connection, and its loss is noticed. */
+  keepAlive(): void {
+    const ping = (): void => {
+      if (!this.connection.closed)
+        void this.ask([['PING']])
+          .catch(() => {})
+          .then(() => timer.refresh());
+    };
+    const timer = setTimeout(ping, PING_MS).unref();
   }
 
   close(): void {

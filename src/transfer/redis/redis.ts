@@ -77,6 +77,7 @@ export class Redis {
     for (const deadline = performance.now() + BUSY_MS_MAX; ; await sleep(RETRY_MS))
       try {
         const redis = await Redis.open(target);
+        for (const { node } of redis.primaries) node.keepAlive();
         // Reading all keys must not change which ones Redis evicts. Needs Redis 7.2.
         await redis.each((node) => node.tryCall('CLIENT', 'NO-TOUCH', 'ON')).catch(() => {});
         return redis;
@@ -179,7 +180,8 @@ export class Redis {
   }
 }
 
-async function masterAt(sentinel: RedisNode, name: string | undefined): Promise<string> {
+/** Returns the Sentinel's name for the primary. `name`: the one that the operator has chosen. */
+export async function masterAt(sentinel: RedisNode, name: string | undefined): Promise<string> {
   const masters = itemsOf(await sentinel.call('SENTINEL', 'MASTERS')).map(fieldsOf);
   const names = masters.map((master) => master.get('name') as string);
   const chosen = name === undefined ? (names.length === 1 ? names[0] : undefined) : utf8Of(name);

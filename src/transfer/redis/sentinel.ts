@@ -4,7 +4,7 @@ import { CommandError } from '../../common/command-error.ts';
 import { type Address, CONNECT_MS_MAX } from '../../resp-client/address.ts';
 import { fieldsOf, itemsOf, plainOf, type Reply } from '../../resp-client/replies.ts';
 import { loginOf, RedisNode, type RedisTarget } from './node.ts';
-import type { Monitor, Redis } from './redis.ts';
+import { masterAt, type Monitor, type Redis } from './redis.ts';
 
 /** Each Sentinel announces itself on this channel of the primary every two seconds. */
 export const HELLO_CHANNEL = '__sentinel__:hello';
@@ -24,9 +24,7 @@ const SUSPENSION = { 'down-after-milliseconds': 2_000_000_000, quorum: 1_000_000
 export async function findMonitors(redis: Redis): Promise<Monitor[] | null> {
   if (redis.entry.role === 'sentinel') return [redis.entry];
   const { node } = redis.primaries[0];
-  const count = redis.isCluster
-    ? 0
-    : Number(itemsOf(await node.tryCall('PUBSUB', 'NUMSUB', HELLO_CHANNEL))[1] ?? 0);
+  const count = redis.isCluster ? 0 : await countSentinels(node);
   if (count === 0) return [];
   const found = new Map<string, Monitor>();
   const subscriber = await RedisNode.open(node.address, loginOf(redis.target));
@@ -45,6 +43,13 @@ export async function findMonitors(redis: Redis): Promise<Monitor[] | null> {
   return found.size === 0 ? null : [...found.values()];
 }
 
+async function countSentinels(primary: RedisNode): Promise<number> {
+  const [, subscribers] = itemsOf(await primary.tryCall('PUBSUB', 'NUMSUB', HELLO_CHANNEL));
+  if (typeof subscribers === 'number') return subscribers;
+  const clients = await primary.tryCall('CLIENT', 'LIST', 'TYPE', 'pubsub');
+  return typeof clients === 'string' ? clients.split(' name=sentinel-').length - 1 : 0;
+}
+
 export class Sentinel {
   readonly node: RedisNode;
   readonly master: string;
@@ -56,13 +61,21 @@ export class Sentinel {
   }
 
   /** Uses the login of Redis only if the Sentinel rejects its own. */
-  static async open({ address, master }: Monitor, target: RedisTarget): Promise<Sentinel> {
+  static async open(
+    { address, master }: { readonly address: Address; readonly master?: string },
+    target: RedisTarget,
+  ): Promise<Sentinel> {
     const own = loginOf({ ...target, user: undefined, password: target.sentinelPassword });
     const node = await RedisNode.open(address, own).catch((error: unknown) => {
       if (error instanceof CommandError) return RedisNode.open(address, loginOf(target));
       throw error;
     });
-    return new Sentinel(node, master);
+    try {
+      return new Sentinel(node, master ?? (await masterAt(node, target.master)));
+    } catch (error) {
+      node.close();
+      throw error;
+    }
   }
 
   /** The other Sentinels or the replicas that it knows, including those that are down. */
@@ -77,10 +90,13 @@ export class Sentinel {
       .filter(({ port }) => port !== 0);
   }
 
-  /** Whether it takes the server with this run id for the primary, and is not replacing it. */
-  async isSettledOn(runId: string): Promise<boolean> {
+  /** Whether it takes this server for the primary, and is not replacing it. */
+  async isSettledOn({ host, port }: Address, runId: string): Promise<boolean> {
     const view = await this.#view();
-    return view.get('runid') === runId && !(view.get('flags') as string).includes('failover');
+    // It learns the run id up to ten seconds after a failover.
+    const isPrimary =
+      view.get('runid') === runId || (view.get('ip') === host && Number(view.get('port')) === port);
+    return isPrimary && !(view.get('flags') as string).includes('failover');
   }
 
   /** How many Sentinels that are not suspended can start a failover. */
@@ -92,6 +108,10 @@ export class Sentinel {
   async canSuspend(): Promise<boolean> {
     const replies = await this.node.ask([['SENTINEL', 'SET', this.master, 'quorum', '0']]);
     return /Invalid argument/.test(JSON.stringify(replies));
+  }
+
+  async isSuspended(): Promise<boolean> {
+    return Number((await this.#view()).get('quorum')) > SUSPENSION.quorum;
   }
 
   suspend(): Promise<void> {

@@ -1,5 +1,6 @@
 /** All servers that may hold the data of Redis after a failover, and the Sentinels that would start one. */
 import { isIP } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { type Address, CONNECT_MS_MAX, nameOf } from '../../resp-client/address.ts';
 import { sectionsOf } from './counters.ts';
@@ -7,6 +8,7 @@ import { failureOf, loginOf, RedisNode } from './node.ts';
 import type { Monitor, Redis } from './redis.ts';
 import { findMonitors, Sentinel } from './sentinel.ts';
 
+const POLL_MS = 5;
 /** A line of CLUSTER NODES: the address, the host name, the flags and the slots. */
 const NODE_LINE = /^\S+ (\S*):(\d+)@\d+(?:,([^\s,]*))?\S* (\S+)(?: \S+){5}(.*)$/gm;
 
@@ -55,14 +57,12 @@ export class Service {
         ? [nodesWithoutSlots(redis.primaries[0].node)]
         : this.sentinels.map((each) => each.addressesOf('REPLICAS')),
     );
-    await this.#addReplicas(members.flat(), null);
+    const histories = infos.flatMap((info) => [info.get('master_replid'), info.get('master_replid2')]);
+    await this.#addReplicas(members.flat(), histories, true);
     if (redis.isCluster) return;
     // The list grows in this loop.
     for (let at = 0; at < this.servers.length; at++)
-      await this.#addReplicas(
-        await (this.servers[at] as RedisNode).replicas(),
-        infos[0]?.get('master_replid') ?? '',
-      );
+      await this.#addReplicas(await (this.servers[at] as RedisNode).replicas(), histories, false);
   }
 
   /** Throws if a failover has happened or is under way, so that clients may write at another server. */
@@ -82,12 +82,35 @@ export class Service {
       ...replicas.map(async (node) => (await isPrimary(node)) && `${node.name} is a primary too`),
       ...sentinels.map(
         async (each) =>
-          !(await each.isSettledOn(runId)) && `the Sentinel at ${each.node.name} is replacing ${redis.name}`,
+          !(await each.isSettledOn(redis.primaries[0].node.address, runId)) &&
+          `the Sentinel at ${each.node.name} is replacing ${redis.name}`,
       ),
     ]);
     const problem = problems.find(Boolean);
     if (problem)
       throw new CommandError(`Redis is failing over (${problem}); run the cutover again when it has settled`);
+  }
+
+  /**
+   * Waits until the connected replicas have the writes of the primaries. Returns one that does not in time.
+   */
+  async awaitReplicas(waitMs: number): Promise<RedisNode | undefined> {
+    const end = performance.now() + waitMs;
+    const infos = await this.redis.each((node) => node.info('replication'));
+    const offsets = new Map(
+      infos.map((info) => [info.get('master_replid'), Number(info.get('master_repl_offset'))]),
+    );
+    const lagging = await Promise.all(
+      this.replicas.map(async (replica) => {
+        for (; ; await sleep(POLL_MS)) {
+          const info = await replica.info('replication');
+          const wanted = offsets.get(info.get('master_replid')) ?? Infinity;
+          if (info.get('role') === 'master' || Number(info.get('master_repl_offset')) >= wanted) return [];
+          if (info.get('master_link_status') === 'down' || performance.now() > end) return [replica];
+        }
+      }),
+    );
+    return lagging.flat()[0];
   }
 
   /** Returns whether the name is seen for the first time. */
@@ -112,10 +135,15 @@ export class Service {
   }
 
   /**
-   * Behind a NAT, an address may lead to an unrelated server from here. `history`: the replication id that
-   * the servers must have, or null if a Sentinel or the Redis Cluster has named them.
+   * Behind a NAT, an address may lead to an unrelated server from here. `histories`: the replication ids
+   * of the primaries. `areMembers`: whether a Sentinel or the Redis Cluster has named the servers, which may
+   * then be primaries for the moment.
    */
-  async #addReplicas(addresses: readonly Address[], history: string | null): Promise<void> {
+  async #addReplicas(
+    addresses: readonly Address[],
+    histories: readonly (string | undefined)[],
+    areMembers: boolean,
+  ): Promise<void> {
     const add = async (address: Address): Promise<void> => {
       let node: RedisNode | undefined;
       try {
@@ -123,14 +151,13 @@ export class Service {
         node.timeoutMs = CONNECT_MS_MAX;
         const info = await sectionsOf(node, 'server', 'replication');
         if (!this.#isNew(info.get('run_id') ?? '')) return node.close();
-        if (
-          history !== null &&
-          info.get('master_replid') !== history &&
-          info.get('master_link_status') !== 'down'
-        )
+        const mayBeJoining =
+          info.get('role') === 'master' ? areMembers : info.get('master_link_status') === 'down';
+        if (!histories.includes(info.get('master_replid')) && !mayBeJoining)
           throw new CommandError(
             `${node.name} is the address of a replica, but leads to another server from here`,
           );
+        node.keepAlive();
         this.replicas.push(node);
       } catch (error) {
         node?.close();
