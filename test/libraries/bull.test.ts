@@ -85,10 +85,14 @@ describe.each(ways)('$name', ({ args, clustered }) => {
   test('runs immediate, delayed and prioritized jobs, with retries', async () => {
     const [queue, worker] = [await queueOf('letters', 0), await queueOf('letters', 1)];
     await queue.pause();
-    const usual = await queue.add({ to: 'ann' }, { priority: 2 });
-    const urgent = await queue.add({ to: 'bob' }, { priority: 1 });
-    const later = await queue.add({ to: 'cy' }, { delay: 200 });
-    const lost = await queue.add({ to: 'nobody' }, { attempts: 2, backoff: 20, priority: 3 });
+    // The client repeats an add whose connection an election has closed, and the id makes that harmless.
+    const usual = await queue.add({ to: 'ann' }, { jobId: 'ann', priority: 2 });
+    const urgent = await queue.add({ to: 'bob' }, { jobId: 'bob', priority: 1 });
+    const later = await queue.add({ to: 'cy' }, { jobId: 'cy', delay: 200 });
+    const lost = await queue.add(
+      { to: 'nobody' },
+      { jobId: 'nobody', attempts: 2, backoff: 20, priority: 3 },
+    );
     const order: string[] = [];
     process(worker, 1, async ({ data }: Bull.Job<{ to: string }>) => {
       order.push(data.to);
