@@ -257,6 +257,17 @@ describe.runIf(hasRedis)('an export', () => {
     await call(redis, 'CONFIG', 'SET', 'min-replicas-to-write', '0');
     await holds(redis, 'key', '1');
   });
+
+  test.each([
+    ['CONFIG SET min-replicas-to-write 1', 'NOREPLICAS'],
+    ['CLIENT PAUSE 100000 WRITE', 'Redis is paused'],
+  ])('allows no cutover after %s', async (line, expected) => {
+    const [redis, node, transfer] = await pair();
+    await transfer.follow('export');
+    await send(redis, ...lines(line));
+    expect(await transfer.fail('export', '--cutover')).toContain(expected);
+    expect(await call(node, 'SET', 'key', '1')).toBe('OK');
+  });
 });
 
 describe.runIf(hasRedis)('a restricted server', () => {

@@ -20,7 +20,7 @@ import { Service } from '../redis/service.ts';
 import { formatCount } from '../reporter.ts';
 import { actionFor, type Direction } from '../state-machine.ts';
 import { catchUp } from './catch-up.ts';
-import { exportHandover, type Handover, importHandover, requireSameRedis } from './handover.ts';
+import { exportProcedure, type Procedure, importProcedure, requireSameRedis } from './procedures.ts';
 import { cancelCutover, type CutoverContext, revertCutover } from './steps.ts';
 
 /** Writes are stopped only once the target is at most this far behind. */
@@ -109,16 +109,16 @@ class Cutover {
       const found = new Findings();
       await service.requireNoFailover();
       if (direction === 'import') await checkClients(service, link, found);
-      const handover =
+      const procedure =
         direction === 'import'
-          ? await importHandover(service, options, {
+          ? await importProcedure(service, options, {
               byScan: this.#isByScan,
               allowsGaps: flags.partialFence === true,
             })
-          : exportHandover(service, options);
-      for (const warning of [...found.warnings, ...handover.warnings]) note(`warning: ${warning}`);
+          : exportProcedure(service, options);
+      for (const warning of [...found.warnings, ...procedure.warnings]) note(`warning: ${warning}`);
       await approach(link, redis, LAG_MS_MAX);
-      return { seconds: await this.#handOver(handover, suspects), complete: this.#isComplete };
+      return { seconds: await this.#moveWrites(procedure, suspects), complete: this.#isComplete };
     });
   }
 
@@ -153,7 +153,7 @@ class Cutover {
   }
 
   /** Returns the seconds for which neither side accepted writes. */
-  async #handOver(handover: Handover, suspects: readonly Suspect[]): Promise<number> {
+  async #moveWrites(procedure: Procedure, suspects: readonly Suspect[]): Promise<number> {
     const startedAt = performance.now();
     const interruption = new AbortController();
     const interrupt = (): void => interruption.abort(new CommandError('interrupted'));
@@ -164,18 +164,18 @@ class Cutover {
     };
     for (const signal of SIGNALS) process.once(signal, interrupt);
     try {
-      await handover.drain(this.#name, check);
+      await procedure.drain(this.#name, check);
       const status = await requireSameRedis(this.#redis, this.#options);
       this.#isComplete &&= positionOf(status, LEFT_OUT) === undefined;
       this.#rejectDifferentKeys(await readAgain(this.#sides, suspects, null));
       check();
-      const sealed = await handover.seal();
+      const sealed = await procedure.seal();
       await transferCall(this.#options.link, 'CUTOVER', 'FINISH', this.#name, sealed.text);
       const seconds = (performance.now() - startedAt) / 1000;
-      await handover.verify(sealed);
+      await procedure.verify(sealed);
       return seconds;
     } catch (error) {
-      const state = await this.#rollBack(handover);
+      const state = await this.#rollBack(procedure);
       throw new CommandError(`${failureOf(error)}; ${state}`, { cause: error });
     } finally {
       for (const signal of SIGNALS) process.off(signal, interrupt);
@@ -183,7 +183,7 @@ class Cutover {
   }
 
   /** Gives the writes back to the source, if that is safe. Returns the resulting state, with advice. */
-  async #rollBack(handover: Handover): Promise<string> {
+  async #rollBack(procedure: Procedure): Promise<string> {
     const { link, direction } = this.#options;
     const outcome = await cancelCutover(link, this.#name).catch(() => 'unknown' as const);
     if (outcome === 'replaced') return 'another cutover has taken over';
@@ -193,7 +193,7 @@ class Cutover {
       outcome === 'finished' && (await revertCutover(link, this.#name).then(() => false, failureOf));
     if (obstacle)
       return `the cutover has finished, and can't be undone (${obstacle}). Move all clients to ${this.#sides.target.name} now; kvorum compare shows the writes that it lacks`;
-    const failures = await handover.release();
+    const failures = await procedure.release();
     return failures.length === 0
       ? 'the cutover was cancelled, and the source accepts writes again'
       : `the cutover was cancelled, but a part of Redis may still be paused or suspended (${failures.join('; ')}); run --undo when it is reachable`;

@@ -18,10 +18,13 @@ import type { Service } from '../redis/service.ts';
 import { awaitStatus, catchUp } from './catch-up.ts';
 import { type CutoverContext, preparing } from './steps.ts';
 import { releaseService } from '../redis/release.ts';
+import { requireWritesAccepted } from '../check/permissions.ts';
 
 const REPLICAS_MS_MAX = 5000;
+/** Outlasts the short pauses that other tools make. */
+const PAUSED_MS = 3000;
 
-export interface Handover {
+export interface Procedure {
   readonly warnings: readonly string[];
   /** Stops the writes at the source, and waits until the target has them all. `check` throws to give up. */
   drain(name: string, check: () => void): Promise<void>;
@@ -55,11 +58,11 @@ export async function requireSameRedis(
   );
 }
 
-export async function importHandover(
+export async function importProcedure(
   service: Service,
   context: CutoverContext,
   { byScan, allowsGaps }: { readonly byScan: boolean; readonly allowsGaps: boolean },
-): Promise<Handover> {
+): Promise<Procedure> {
   const { redis } = service;
   const { link, clusterId } = context;
   const fence = await Fence.plan(service, allowsGaps);
@@ -95,7 +98,7 @@ export async function importHandover(
   };
 }
 
-export function exportHandover(service: Service, context: CutoverContext): Handover {
+export function exportProcedure(service: Service, context: CutoverContext): Procedure {
   const { redis } = service;
   const { link, clusterId } = context;
   return {
@@ -103,6 +106,9 @@ export function exportHandover(service: Service, context: CutoverContext): Hando
       (reason) => `a replica of Redis may lack the last writes (${reason})`,
     ),
     async drain(name, check) {
+      if ((await isPaused(redis, PAUSED_MS)) === true)
+        throw new CommandError('Redis is paused, and would accept no writes');
+      await requireWritesAccepted(redis);
       await transferCall(link, 'CUTOVER', 'BEGIN', name);
       await awaitStatus({ link, check }, ({ firstChange }) => firstChange === null);
       // Otherwise a failover of Redis would lose writes that the cluster has acknowledged.
