@@ -3,6 +3,7 @@
  * succeeds there must get the same reply here. One that fails there may succeed, or fail with the same code.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { dataCommands } from '../../../src/store/table.ts';
 import { crossShard } from '../../differential/cross-shard.ts';
 import { SECOND, Source } from '../../differential/group.ts';
 import { Cluster, type NodeProcess, request, urlOf } from '../../integration/cluster.ts';
@@ -11,7 +12,7 @@ import { MAIN } from '../../support/build.ts';
 import { type Args, call, RespClient } from '../../support/resp-client.ts';
 import { SEED } from '../../support/seed.ts';
 import { until } from '../../support/wait.ts';
-import { LATEST, PreviousRelease } from '../release.ts';
+import { LATEST, PreviousRelease, RELEASES } from '../release.ts';
 import { fixedSequences, GROUPS, HTTP, randomRequests, TAGS } from './requests.ts';
 
 /** Results that differ from the latest release on purpose. Empty the list when a release is added. */
@@ -19,6 +20,16 @@ const CORRECTED: readonly { readonly request: RegExp; readonly reason: string }[
 
 const TIMEOUT_MS = 300_000;
 const RETURNS_ID = /^KVORUM\.(LEASE(?= GRANT)|SESSION(?= OPEN)|LOCK(?= ))/;
+
+const NEW_COMMANDS = [...dataCommands.values()].filter(
+  ({ clusterVersion = 0 }) => clusterVersion > RELEASES.at(-1)!.format,
+);
+
+/** Whether the release lacks a command of the request, which may be in a script or an HTTP body. */
+function usesNewCommand(args: Args): boolean {
+  const text = args.join(' ').toLowerCase();
+  return NEW_COMMANDS.some(({ name }) => text.includes(name));
+}
 
 /** Starts two shards that are not yet joined. Each has one voter, so no leader can change. */
 async function start({ shards }: Sharded, main: string): Promise<void> {
@@ -143,7 +154,11 @@ export function testReplay(stride: number): void {
         for (const sequence of tags.flatMap(fixedSequences)) await replay('fixed requests', sequence);
         for (const group of GROUPS.filter((each, at) => each === crossShard || (at + route) % stride === 0)) {
           const tag = group === crossShard ? '' : source.pick(['', ...tags]);
-          await replay(group.name, await randomRequests(source, group, tag, old.nodes[0]!));
+          const requests = await randomRequests(source, group, tag, old.nodes[0]!);
+          await replay(
+            group.name,
+            requests.filter((args) => !usesNewCommand(args)),
+          );
         }
         expect(same / sent, 'the share of requests that succeeded and were compared').toBeGreaterThan(0.3);
       },
