@@ -92,7 +92,7 @@ describe.runIf(hasTool('prometheus') && hasTool('promtool') && canMount())('Prom
 
   test('promtool accepts the configuration, the rules and the metrics', async () => {
     const checked = await run('promtool', ['check', 'config', 'deploy/prometheus/prometheus.yml']);
-    expect(checked).toContain('SUCCESS: 15 rules found');
+    expect(checked).toContain('SUCCESS: 16 rules found');
     await ask(trio, 'SET', 'b', '1');
     for (const node of trio.nodes) {
       const input = await metricsOf(node);
