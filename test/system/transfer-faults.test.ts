@@ -25,7 +25,7 @@ import {
   untilReplyHas,
 } from '../transfers/services.ts';
 
-const SEEDS = Number(process.env['TRANSFER_SEEDS'] ?? 4);
+const SEEDS = Number(process.env['TRANSFER_SEEDS'] ?? 7);
 const FREEZE_MS = 2000;
 
 /** The request to the cluster at which the fault comes. */
