@@ -56,13 +56,15 @@ export async function handshake(
 }
 
 /**
- * Redis rejects an unknown command before it asks for a login, so neither server sees the other's password.
+ * Neither server sees the other's password. Before a login, a node rejects its own command for its missing
+ * arguments, Redis rejects it as unknown, and Valkey asks for the login.
  */
 async function credentialsFor(node: Connection, credentials: Credentials): Promise<Credentials> {
   const { forRedis } = credentials;
-  return forRedis !== undefined && isUnknownCommand(await ask(node, 'KVORUM.SESSION'))
-    ? forRedis
-    : credentials;
+  if (forRedis === undefined) return credentials;
+  const reply = await ask(node, 'KVORUM.SESSION');
+  const isRedis = isUnknownCommand(reply) || (reply instanceof ReplyError && reply.code === 'NOAUTH');
+  return isRedis ? forRedis : credentials;
 }
 
 /** Throws the errors that a server sends before it disconnects. */
