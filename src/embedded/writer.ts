@@ -128,6 +128,7 @@ export class Writer {
 
   #beginEntry(time: number, format: number): void {
     const { machine, journal } = this.#parts;
+    machine.databases.hasLocalBudgets = true;
     machine.beginEntry(machine.appliedIndex + 1, time, format);
     if (journal !== null) journal.batch.format = format;
   }

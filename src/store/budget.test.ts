@@ -29,7 +29,11 @@ describe('a short call that may make the data grow', () => {
   /** A set that is packed only without one more member, and a set with that member. */
   function withSets(format: number, room: number): Harness {
     const harness = new Harness(format);
-    harness.run('SADD', 'to', ...numbers(128).map((at) => `m${at}`));
+    harness.run(
+      'SADD',
+      'to',
+      ...numbers(format < FORMAT_OF.packingByTotalSize ? 128 : 512).map((at) => `m${at}`),
+    );
     harness.run('SADD', 'from', 'a', 'b');
     harness.allowance = allowanceFor(harness.store.bytes, 0, harness.store.bytes + room);
     return harness;

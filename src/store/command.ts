@@ -8,6 +8,7 @@ import { forEachKey, type KeyDeclaration } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { ReplyWriter } from './reply.ts';
 import type { Split } from './slots/split.ts';
+import { discardBorrower } from './types/working-buffer.ts';
 
 /** No command or subcommand has a longer name, so a longer name is unknown. */
 export const NAME_MAX = 64;
@@ -328,6 +329,7 @@ export function runCommand<Context>(
   args: readonly string[],
   reply: ReplyWriter,
 ): void {
+  discardBorrower();
   try {
     command.run(context, args, reply);
   } catch (error) {

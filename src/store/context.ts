@@ -12,6 +12,7 @@ import { ReplyBuffer, TOKEN } from './recording.ts';
 import type { ReplyWriter } from './reply.ts';
 import type { Input } from './transactions/prepared.ts';
 import { type ReplicatedState, StateView } from './replicated-state.ts';
+import { valueInPlace } from './keyspace/key-table.ts';
 
 /** Memory overhead of a published message that is deferred until the request commits. */
 const MESSAGE_BYTES = 128;
@@ -187,7 +188,8 @@ export function readAs<C extends Collection>(
 ): C | undefined {
   const entry = context.keyspace.get(key, context.now);
   if (entry === undefined) return undefined;
-  return entry.value instanceof type ? entry.value : rejectWith(WRONG_TYPE);
+  const value = valueInPlace(entry);
+  return value instanceof type ? value : rejectWith(WRONG_TYPE);
 }
 
 /** Whether the entry holds a collection of this type. */
@@ -195,7 +197,7 @@ export function holds<C extends Collection>(
   entry: Entry | undefined,
   type: CollectionClass<C>,
 ): entry is Entry<C> {
-  return entry?.value instanceof type;
+  return entry !== undefined && valueInPlace(entry) instanceof type;
 }
 
 /**

@@ -80,6 +80,10 @@ export const FORMAT_OF = {
   forwardingDeadlines: 10,
   /** The cutover of a live import or export can be undone. */
   cutoverUndo: 10,
+  /** Collections count at their packed size up to 512 elements, also with long ones. */
+  packingByTotalSize: 10,
+  /** No member is aborted by unused parts of V8's pages, so the leader need not count them. */
+  heapHeadroom: 10,
   /** INCREX. */
   boundedIncrements: 10,
   /** XNACK. RESTORE keeps entries released, and a delivery count stays at its maximum. */

@@ -97,9 +97,11 @@ export class StoreState extends StateView {
     return this.databases.bytes;
   }
 
-  /** The part of `bytes` that is outside of the heap. Differs between nodes. */
+  /**
+   * The size of the keys that are outside of the heap, as the newest format counts it. Differs between nodes.
+   */
   get packedBytes(): number {
-    return this.databases.packed.counted;
+    return this.databases.packed.finalized;
   }
 
   /** Key lookups by read commands on this node, since it last installed a snapshot. */

@@ -31,7 +31,7 @@ const PLACEHOLDERS: Readonly<Record<string, (source: Source) => string | number>
   byte: (source) => CHUNK_BYTES * source.below(4) + source.pick([0, 0, 20, CHUNK_BYTES - 1]),
   offset: (source) => 8 * (CHUNK_BYTES * source.below(5) + source.below(3)),
   text: (source) => source.pick(['\0', 'x']).repeat(source.pick([1, 70, 3000, 9000])),
-  word: (source) => 'w'.repeat(source.pick([1, 70, 5000])),
+  word: (source) => 'w'.repeat(source.pick([1, 70, 5000, 21_000])),
   number: (source) => source.below(source.pick([4, 150, 700])),
   sketch: () => EMPTY_DENSE_SKETCH,
   lease: () => LEASE,
@@ -46,7 +46,7 @@ function groupOf(name: string, templates: string): Group {
         .map((word) => source.pick(word.split('|')))
         .map((word) => word.replaceAll(/<(\w+)>/g, (_, kind: string) => `${PLACEHOLDERS[kind]!(source)}`)),
     );
-    const repeated = Array.from({ length: source.pick([3, 120, 140, 600]) }, (_, at) =>
+    const repeated = Array.from({ length: source.pick([3, 120, 140, 510, 600, 700]) }, (_, at) =>
       tail.map((word) => word.replace('@', String(at))),
     );
     return [...head, ...repeated.flat()];

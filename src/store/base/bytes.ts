@@ -140,6 +140,15 @@ export class ByteReader {
     return this.#bytes.length - this.#at;
   }
 
+  /** The whole buffer, and the position of the next byte in it. */
+  get source(): Buffer {
+    return this.#bytes;
+  }
+
+  get position(): number {
+    return this.#at;
+  }
+
   fail(what: string): never {
     throw new FormatError(what, this.offset);
   }

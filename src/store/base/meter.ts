@@ -146,6 +146,10 @@ class Meter {
     if (bytes > this.dataMax) throw new RequestStopped('data', bytes - this.dataMax);
   }
 
+  get isOn(): boolean {
+    return this.left !== Infinity || this.stepsMax !== Infinity;
+  }
+
   turnOff(): void {
     this.left = Infinity;
     this.dataMax = Infinity;

@@ -1,4 +1,4 @@
-/** Helpers shared by the collection types: scanning, and choosing random elements. */
+/** Helpers shared by the collection types: reading many, scanning, and choosing random elements. */
 import { clampInteger } from '../base/integer.ts';
 import type { Run } from '../command.ts';
 import { type Context, readAs } from '../context.ts';
@@ -8,11 +8,27 @@ import type { Collection, CollectionClass } from '../types/collection.ts';
 import { type Choices, chooseOne, REPEATS_MAX, writeChosen } from '../types/random-choice.ts';
 import { integerArgument } from './option-reader.ts';
 import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { VISIT_STEPS } from '../base/steps.ts';
+import { LargeMap } from '../base/large-map.ts';
 
 const LONG_MAX = 2n ** 63n - 1n;
+
+/** Reads the collections of many keys, and charges for holding them. A repeated key shares its copy. */
+export function heldValues<C extends Collection>(
+  { keyspace }: Context,
+  keys: readonly string[],
+  read: (key: string) => C | undefined,
+): (C | undefined)[] {
+  const held = new LargeMap<string, C>();
+  return keys.map((key) => {
+    const value = read(key);
+    meter.charge(keyspace.readCopyBytes(value));
+    if (value !== undefined && held.get(key) === undefined) held.set(key, value);
+    return held.get(key);
+  });
+}
 
 interface Scanner<C, E> {
   readonly scan: (
@@ -28,6 +44,12 @@ interface Scanner<C, E> {
   /** The number of reply items that `write` writes for each element. */
   readonly width: 1 | 2;
   readonly write: (element: E, reply: ReplyWriter) => void;
+}
+
+/** A packed sorted set has no index by hash, so each step of a scan hashes and orders all members. */
+function payForOrdering({ format }: Context, { encoding, bytes, savedBytes }: Collection): void {
+  if (format >= FORMAT_OF.packingByTotalSize && encoding === 'skiplist' && savedBytes !== 0)
+    meter.work(bytes / 2);
 }
 
 /** Creates the handler of HSCAN, SSCAN or ZSCAN. */
@@ -47,6 +69,7 @@ export function scanOf<C extends Collection, E>(
       const options = parseScanOptions(context, args, 3, false, bareOption);
       const { pattern, count } = options;
       bare = options.namesOnly;
+      payForOrdering(context, collection);
       const names = new NameFilter(context, pattern);
       next = scan(collection, cursor, count, context.now, (element) => {
         meter.work(VISIT_STEPS);

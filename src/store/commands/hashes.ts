@@ -58,10 +58,7 @@ const runHstrlen = reads((hash, now, args, reply) =>
 
 const runHgetall = reads((hash, now, _args, reply) => {
   reply.map(hash?.size(now) ?? 0);
-  hash?.visit(now, ({ name, value }) => {
-    reply.bulk(name);
-    reply.bulk(value);
-  });
+  hash?.reply(now, reply);
 }, true);
 
 const runHkeys = reads((hash, now, _args, reply) => {

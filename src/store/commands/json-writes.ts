@@ -121,7 +121,7 @@ const runMultiSet: JsonRun = (call, reply) => {
     const changed = roots.get(key);
     const document = changed === undefined || maySkip ? call.readForWrite(key) : undefined;
     const original = document?.root;
-    if (changed === undefined) meter.charge(call.context.keyspace.documentCopyBytes(document));
+    if (changed === undefined) meter.charge(call.context.keyspace.readCopyBytes(document));
     const [path, value] = [call.path(at + 1), call.json(at + 2)];
     if (changed !== undefined && original !== undefined && hasLostTarget(original, changed, path, work))
       continue;

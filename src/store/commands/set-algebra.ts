@@ -9,7 +9,6 @@ import { allUnderKeys } from '../scripts/costs.ts';
 import type { Named } from '../types/member-table.ts';
 import { MemberSet } from '../types/set.ts';
 import { differenceOf, intersect, unionOf } from '../types/set-algebra.ts';
-import { readCopyBytes } from '../types/value.ts';
 import { ALL_KEYS, NO_KEYS } from './positions.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -17,6 +16,7 @@ import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, SLOT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
 import { searchSteps } from '../base/steps.ts';
+import { heldValues } from './elements.ts';
 
 type Sets = readonly (MemberSet | undefined)[];
 
@@ -25,11 +25,7 @@ type Sets = readonly (MemberSet | undefined)[];
  * determine the result.
  */
 function setsAt(context: Context, keys: readonly string[]): Sets {
-  return keys.map((key) => {
-    const set = readAs(context, key, MemberSet);
-    meter.charge(readCopyBytes(set));
-    return set;
-  });
+  return heldValues(context, keys, (key) => readAs(context, key, MemberSet));
 }
 
 function isPresent(set: MemberSet | undefined): set is MemberSet {

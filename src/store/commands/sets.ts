@@ -34,7 +34,7 @@ const runScard = reads((set, _args, reply) => reply.integer(set?.size ?? 0));
 
 const runSmembers = reads((set, _args, reply) => {
   reply.set(set?.size ?? 0);
-  set?.visit((name) => reply.bulk(name));
+  set?.reply(reply);
 });
 
 const nameOf = (name: string): string => name;

@@ -16,7 +16,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { MemberSet } from '../types/set.ts';
 import { inOrder, type Member, SortedSet, sortMembersSteps } from '../types/sorted-set.ts';
-import { readCopyBytes, type Value } from '../types/value.ts';
+import { typeOf, type Value } from '../types/value.ts';
 import { integerArgument, optionAmong, OptionReader } from './option-reader.ts';
 import { countedKeys, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -26,6 +26,7 @@ import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
 import { APPEND_STEPS, searchSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
+import { heldValues } from './elements.ts';
 
 type Operation = 'union' | 'inter' | 'diff';
 
@@ -39,13 +40,18 @@ interface Input {
   visit(visit: (name: string, score: number) => boolean | void): void;
 }
 
-/** Returns a key's value as an input, empty for a missing key. Rejects a value of another type. */
-function inputOf(value: Value | undefined): Input {
-  if (value === undefined) return { set: value, size: 0, weight: 1, scoreOf: () => undefined, visit() {} };
-  meter.charge(readCopyBytes(value));
-  return value instanceof MemberSet || value instanceof SortedSet
-    ? inputOfSet(value)
-    : rejectWith(WRONG_TYPE);
+/** Rejects a value of another type, after charging for it. */
+function setOf({ keyspace }: Context, value: Value | undefined): Input['set'] {
+  if (value === undefined || value instanceof MemberSet || value instanceof SortedSet) return value;
+  if (typeOf(value) !== 'ReJSON-RL') meter.charge(keyspace.readCopyBytes(value));
+  return rejectWith(WRONG_TYPE);
+}
+
+/** The input for a missing key is empty. */
+function inputOf(set: Input['set']): Input {
+  return set === undefined
+    ? { set, size: 0, weight: 1, scoreOf: () => undefined, visit() {} }
+    : inputOfSet(set);
 }
 
 function inputOfSet(value: MemberSet | SortedSet): Input {
@@ -98,7 +104,9 @@ function parseQuery(context: Context, form: Form, args: readonly string[]): Quer
   if (number > args.length - at - 1) rejectWith(SYNTAX_ERROR);
   // Each input key takes the memory of an object with two closures.
   meter.require(5 * OBJECT_BYTES * Number(number));
-  const inputs = countedKeys(args, at).map((key) => inputOf(context.keyspace.get(key, context.now)?.value));
+  const inputs = heldValues(context, countedKeys(args, at), (key) =>
+    setOf(context, context.keyspace.get(key, context.now)?.value),
+  ).map(inputOf);
   const weighs = form.operation !== 'diff' && form.result !== 'count';
   let aggregate = AGGREGATES['sum'] as Query['aggregate'];
   let counts = false;

@@ -79,9 +79,9 @@ export class SnapshotDecoder {
     return this.#databases.bytes;
   }
 
-  /** The part of `bytes` that is outside of the heap. */
+  /** See `StoreState.packedBytes`. */
   get packedBytes(): number {
-    return this.#databases.packed.counted;
+    return this.#databases.packed.finalized;
   }
 
   /**

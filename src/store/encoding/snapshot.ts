@@ -49,7 +49,7 @@ import * as zlib from 'node:zlib';
 import { ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { fnv1a } from '../base/fnv.ts';
 import type { Entry, KeyAttributes } from '../keyspace/entry.ts';
-import { isPackedText } from '../keyspace/key-table.ts';
+import { isPacked } from '../keyspace/key-table.ts';
 import { PackedEntry } from '../keyspace/packed-entry.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
@@ -59,6 +59,7 @@ import type { Keyspace } from '../keyspace/keyspace.ts';
 import { nameOf } from '../types/registry.ts';
 import { kindsOf, type ReplicatedState } from '../replicated-state.ts';
 import type { StateRecord } from '../replicated/kind.ts';
+import type { Collection } from '../types/collection.ts';
 
 export const MAGIC = 'KVSS';
 export const FORMAT_VERSION = 10;
@@ -252,8 +253,9 @@ export class SnapshotEncoder {
     records.truncate(0);
     this.#count += entries.length;
     for (const entry of inOrder(entries)) {
-      if (isPackedText(entry)) {
-        writePacked(records, entry, this.#hasLeases);
+      if (isPacked(entry)) {
+        if (entry.isText) writePacked(records, entry, this.#hasLeases);
+        else this.#writePackedCollection(entry);
         continue;
       }
       const { key, value } = entry;
@@ -265,6 +267,29 @@ export class SnapshotEncoder {
       } else later.push({ offset: records.length, key, image });
     }
     return later;
+  }
+
+  #writePackedCollection(entry: PackedEntry): void {
+    const [records, part] = [this.#records, this.#part];
+    const { table, address, type } = entry;
+    const value = entry.value as Collection;
+    writeKeyHead(
+      records,
+      RECORD_TYPE.collection,
+      entry,
+      table.keyLengthAt(address),
+      type.length,
+      this.#hasLeases,
+    );
+    table.copyKey(address, records);
+    records.string(type);
+    for (let cursor: number | null = 0; cursor !== null; ) {
+      part.truncate(0);
+      cursor = value.encode(cursor, part, PART_BYTES);
+      records.varint(1 + part.length);
+      records.byte(RECORD_TYPE.part);
+      records.bytes(part.view());
+    }
   }
 
   /** Yields the records of a key, in chunks that can be split anywhere without copying the value. */

@@ -12,10 +12,10 @@ export interface Common extends NotificationTargets {
   writeNumber: number;
   /** The sum of `bytes` over all keyspaces. */
   bytes: number;
-  /** Whether `bytes` counts collections at their packed size: see `Databases.useFormat`. */
-  readonly countsPacked: boolean;
-  /** The same for JSON documents. */
-  readonly countsPackedDocuments: boolean;
+  /** The newest format in the log, which decides what collections count as: see `data-size.ts`. */
+  readonly format: number;
+  /** See `Databases.hasLocalBudgets`. */
+  readonly hasLocalBudgets: boolean;
   /** Whether the entry's format is below 6: see `Collection.keepLayout`. */
   readonly keepsLayouts: boolean;
   /** Whether the entry's format is at least 8, so that new keys get a creation version. */
@@ -34,13 +34,4 @@ export interface Common extends NotificationTargets {
   readonly reportsOverwrites: boolean;
   /** Whether small values are packed into off-heap buffers: see `key-table.ts`. */
   readonly packs: boolean;
-}
-
-/**
- * Returns what values count as in the current log format. `bytes` and `saved`: their sums of `bytesOf` and of
- * `savedBytesOf`. `savedByDocuments`: the part of `saved` that JSON documents account for.
- */
-export function countedBytes(common: Common, bytes: number, saved: number, savedByDocuments: number): number {
-  if (!common.countsPacked) return bytes;
-  return bytes - saved + (common.countsPackedDocuments ? 0 : savedByDocuments);
 }

@@ -7,14 +7,15 @@
  */
 import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
-import { DATABASES_MAX, FORMAT_OF } from '../entry-format.ts';
-import { type Common, countedBytes } from './common.ts';
+import { DATABASES_MAX, FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
+import type { Common } from './common.ts';
+import { countedBytes } from './data-size.ts';
 import { Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
 import { UndoLog } from './undo-log.ts';
 import { meter } from '../base/meter.ts';
-import { bytesOf, isDocument, savedBytesOf, type Value } from '../types/value.ts';
+import { bytesOf, packedSinceOf, savedBytesOf, type Value } from '../types/value.ts';
 import type { SlotOwnership } from './ownership.ts';
 
 export interface DatabaseKey {
@@ -44,6 +45,10 @@ export interface PackedSize {
   readonly used: number;
   /** The part of `counted` that every member packs. Members of older releases pack less. */
   readonly onAllNodes: number;
+  /** How much more than `counted` these keys take on those members. May be negative. */
+  readonly extraOnOlderNodes: number;
+  /** What these keys will count as when the upgrade is finalized. */
+  readonly finalized: number;
 }
 
 export class Databases implements Common {
@@ -57,8 +62,9 @@ export class Databases implements Common {
    */
   copiedBytes = 0;
   reportsOverwrites = false;
-  countsPacked = false;
-  countsPackedDocuments = false;
+  format = 0;
+  /** Whether only requests that have completed are logged, as in the library. Charges then have no format. */
+  hasLocalBudgets = false;
   keepsLayouts = false;
   recordsCreation = false;
   readonly usage: UsageClock = new UsageClock();
@@ -85,15 +91,16 @@ export class Databases implements Common {
   }
 
   get packed(): PackedSize {
-    const size = { counted: 0, allocated: 0, used: 0, onAllNodes: 0 };
+    const size = { counted: 0, allocated: 0, used: 0, onAllNodes: 0, extraOnOlderNodes: 0, finalized: 0 };
     for (const { table, packedBytes } of this.#all) {
       size.used += packedBytes;
       if (table.packed === null) continue;
-      const { counted, saved, documents, allocated } = table.packed;
-      const all = countedBytes(this, counted, saved, documents.saved);
-      size.counted += all;
+      const { totals, allocated } = table.packed;
       size.allocated += allocated;
-      if (this.countsPacked) size.onAllNodes += all - (this.countsPackedDocuments ? 0 : documents.counted);
+      size.counted += totals.size.inFormat(this.format);
+      size.finalized += totals.size.inFormat(FORMAT_MAX);
+      size.onAllNodes += totals.packedByAll(this.format);
+      size.extraOnOlderNodes += totals.extraAsObjects(this.format);
     }
     return size;
   }
@@ -139,25 +146,18 @@ export class Databases implements Common {
     return 1 + (this.#all.findLast(hasKeys)?.database ?? 0);
   }
 
-  /**
-   * Call with the newest format in the log, between requests. From format 8 on, collections count at their
-   * packed size, and from format 9 on JSON documents do. Before, they must count as they do on members of
-   * older releases, which store them as objects.
-   */
+  /** Call with the format of each entry, between requests. */
   useFormat(format: number): void {
     this.keepsLayouts = format < FORMAT_OF.layoutIndependence;
     this.recordsCreation = format >= FORMAT_OF.createVersions;
-    if (this.countsPackedDocuments) return;
-    if (format < (this.countsPacked ? FORMAT_OF.packedDocuments : FORMAT_OF.packedSizes)) return;
-    this.countsPacked = true;
-    this.countsPackedDocuments = format >= FORMAT_OF.packedDocuments;
+    if (format <= this.format) return;
+    this.format = format;
     this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   /** The part of `bytes` that a key with this value accounts for. */
   bytesOf(key: string, value: Value): number {
-    const saved = savedBytesOf(value);
-    return countedBytes(this, bytesOf(key, value), saved, isDocument(value) ? saved : 0);
+    return countedBytes(this.format, bytesOf(key, value), savedBytesOf(value), packedSinceOf(value));
   }
 
   at(database: number): Keyspace {

@@ -1,7 +1,7 @@
 import type { Timer } from './expiry-heap.ts';
 import { PLAIN } from './usage.ts';
 import type { CollectionType, Expiring } from '../types/collection.ts';
-import { bytesOf, isDocument, savedBytesOf, typeOf, type Value } from '../types/value.ts';
+import { bytesOf, packedSinceOf, savedBytesOf, typeOf, type Value } from '../types/value.ts';
 
 /** The replicated state of a key besides its value. */
 export type KeyAttributes = Readonly<Pick<Entry, 'version' | 'createVersion' | 'expiresAt' | 'lease'>>;
@@ -18,8 +18,8 @@ export interface Entry<V extends Value = Value> {
   readonly bytes: number;
   /** See `Collection.savedBytes`. */
   readonly savedBytes: number;
-  /** See {@link isDocument}. */
-  readonly isDocument: boolean;
+  /** See `Collection.packedSince`. */
+  readonly packedSince: number;
   /** Expiry time in ms since 1970, 0 for none. */
   readonly expiresAt: number;
   /** Expiry times of the value's parts, such as hash fields. */
@@ -77,8 +77,8 @@ export class HeapEntry implements Entry {
     return savedBytesOf(this.value);
   }
 
-  get isDocument(): boolean {
-    return isDocument(this.value);
+  get packedSince(): number {
+    return packedSinceOf(this.value);
   }
 
   get expiring(): Expiring | null {

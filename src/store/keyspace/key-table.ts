@@ -306,6 +306,11 @@ export function isPacked(entry: Entry): entry is PackedEntry {
   return entry instanceof PackedEntry && entry.address !== 0;
 }
 
+/** Like `entry.value`, but a collection stays in its cell. It must not be used after the current command. */
+export function valueInPlace(entry: Entry): Value {
+  return entry instanceof PackedEntry ? entry.read(true) : entry.value;
+}
+
 /** Whether the entry is a string in a cell. */
 export function isPackedText(entry: Entry): entry is PackedEntry {
   return entry instanceof PackedEntry && entry.isText;

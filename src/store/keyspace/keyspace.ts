@@ -4,7 +4,10 @@
  * An expired key is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
  */
-import { type Common, countedBytes } from './common.ts';
+import type { Common } from './common.ts';
+import { readCopyBytes } from './copy-charges.ts';
+import { countedBytes, DataSize } from './data-size.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import type { ScriptHistory } from './script-history.ts';
 import { type Entry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { isPacked, KeyTable, onHeap } from './key-table.ts';
@@ -21,9 +24,9 @@ import { PLAIN, type UsageClock } from './usage.ts';
 import type { Collection } from '../types/collection.ts';
 import {
   bytesOf,
-  isDocument,
   isString,
   KEY_OVERHEAD_BYTES,
+  packedSinceOf,
   savedBytesOf,
   type Value,
   typeOf,
@@ -84,13 +87,10 @@ export class Keyspace {
   #removals: Float64Array = new Float64Array(BUCKET_COUNT);
   #parts = new PartExpiries();
   #size = 0;
-  /** The sums of `bytesOf` and of `savedBytesOf` over all keys, and of the latter over JSON documents. */
-  #bytes = 0;
-  #savedBytes = 0;
-  #savedByDocuments = 0;
+  #dataSize = new DataSize();
   /** Open point-in-time views of all keys. Usually none, and never many. */
   #views: readonly View[] = [];
-  /** Entries whose collections the current command is changing. `#bytes` doesn't count their values. */
+  /** Entries whose collections the current command is changing. `#dataSize` doesn't count their values. */
   #changing: Entry[] = [];
   readonly usage: UsageClock;
   readonly timed: boolean;
@@ -113,28 +113,22 @@ export class Keyspace {
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
-    return countedBytes(this.#common, this.#bytes, this.#savedBytes, this.#savedByDocuments);
+    return this.#dataSize.inFormat(this.#common.format);
   }
 
   /** Records stream data that members of older releases keep on their heaps: see `Databases.copiedBytes`. */
   streamGrew(bytes: number): void {
-    if (!this.#common.countsPacked) this.#common.copiedBytes += bytes;
+    if (this.#common.format < FORMAT_OF.packedSizes) this.#common.copiedBytes += bytes;
   }
 
   /** The part of `bytes` that a key accounts for. */
   bytesOf(entry: Entry): number {
-    const { bytes, savedBytes } = entry;
-    return countedBytes(this.#common, bytes, savedBytes, entry.isDocument ? savedBytes : 0);
+    return countedBytes(this.#common.format, entry.bytes, entry.savedBytes, entry.packedSince);
   }
 
-  /**
-   * Like `readCopyBytes`, for a JSON document; 0 for other values. While a document counts at its size as
-   * objects, that size covers the copy.
-   */
-  documentCopyBytes(value: Value | undefined): number {
-    if (!this.#common.countsPackedDocuments || typeof value !== 'object' || !isDocument(value)) return 0;
-    const saved = savedBytesOf(value);
-    return saved === 0 ? 0 : value.bytes - saved;
+  /** See {@link readCopyBytes}. */
+  readCopyBytes(value: Value | undefined): number {
+    return readCopyBytes(value, this.#common.hasLocalBudgets ? FORMAT_MAX : this.#common.format);
   }
 
   /** Number of keys. As in Redis, includes expired keys that are not removed yet. */
@@ -193,6 +187,11 @@ export class Keyspace {
   /** Bytes of the off-heap cells in use, including those that open point-in-time views keep alive. */
   get packedBytes(): number {
     return this.#views.reduce((sum, view) => sum + view.packedBytes, this.#table.packed?.used ?? 0);
+  }
+
+  /** Whether a snapshot, a digest or a backup may be keeping old values alive. */
+  get hasViews(): boolean {
+    return this.#views.length > 0;
   }
 
   /** For each bucket, the highest version of all removed keys; 0 for none. */
@@ -444,7 +443,8 @@ export class Keyspace {
     this.#table = this.newTable();
     this.#parts = new PartExpiries();
     this.#size = 0;
-    this.#count(-this.#bytes, -this.#savedBytes, -this.#savedByDocuments);
+    this.#common.bytes -= this.bytes;
+    this.#dataSize = new DataSize();
     this.#changing = [];
     const { database } = this;
     this.#common.undo.whenApplied(() => {
@@ -593,9 +593,7 @@ export class Keyspace {
     this.#parts.track(key, value ?? '');
     this.#removals[bucketOf(hash)] = saved.removal;
     this.#size = saved.size;
-    this.#bytes = saved.bytes;
-    this.#savedBytes = saved.savedBytes;
-    this.#savedByDocuments = saved.savedByDocuments;
+    this.#dataSize = saved.dataSize;
     this.#changing = [];
     for (const view of this.#views) view.afterUndo();
   }
@@ -616,14 +614,12 @@ export class Keyspace {
 
   #countKey(key: string, value: Value): void {
     const saved = savedBytesOf(value);
-    this.#count(bytesOf(key, value), saved, isDocument(value) ? saved : 0);
+    this.#count(bytesOf(key, value), saved, saved === 0 ? 0 : packedSinceOf(value));
   }
 
-  #count(bytes: number, savedBytes: number, savedByDocuments: number): void {
-    this.#bytes += bytes;
-    this.#savedBytes += savedBytes;
-    this.#savedByDocuments += savedByDocuments;
-    this.#common.bytes += countedBytes(this.#common, bytes, savedBytes, savedByDocuments);
+  #count(bytes: number, savedBytes: number, packedSince: number): void {
+    this.#dataSize.add(bytes, savedBytes, packedSince);
+    this.#common.bytes += countedBytes(this.#common.format, bytes, savedBytes, packedSince);
   }
 
   /** Returns the key's index in `#changing`, or -1. A packed key can have several entry objects. */
@@ -647,7 +643,7 @@ export class Keyspace {
     // A collection that is being changed was already subtracted when the change started.
     if (at !== -1) return void this.#changing.splice(at, 1);
     const saved = entry.savedBytes;
-    this.#count(0 - entry.bytes, 0 - saved, saved !== 0 && entry.isDocument ? 0 - saved : 0);
+    this.#count(0 - entry.bytes, 0 - saved, saved === 0 ? 0 : entry.packedSince);
   }
 
   /** Adds the new value to the data size and reports the change. */
@@ -679,16 +675,8 @@ export class Keyspace {
     const { undo } = this.#common;
     if (entry !== undefined && entry.version > undo.writeNumber) return;
     const removal = this.#removals[bucketOf(fnv1a(key))] ?? 0;
-    const saved = new SavedKey(
-      this,
-      key,
-      entry,
-      this.#bytes,
-      this.#savedBytes,
-      this.#savedByDocuments,
-      removal,
-    );
-    undo.add(saved, saved.heldBytes + this.documentCopyBytes(saved.value));
+    const saved = new SavedKey(this, key, entry, this.#dataSize, removal);
+    undo.add(saved, saved.heldBytes);
   }
 
   /**
@@ -697,16 +685,14 @@ export class Keyspace {
   #saveAll(): void {
     if (!this.#common.undo.isOpen) return;
     const { database, swappedAt, table, size } = this;
-    const [bytes, savedBytes, savedByDocuments] = [this.#bytes, this.#savedBytes, this.#savedByDocuments];
+    const dataSize = this.#dataSize.copy();
     const [parts, removals] = [this.#parts, this.#removals.slice()];
     const undo = (): void => {
       this.database = database;
       this.swappedAt = swappedAt;
       this.#table = table;
       this.#size = size;
-      this.#bytes = bytes;
-      this.#savedBytes = savedBytes;
-      this.#savedByDocuments = savedByDocuments;
+      this.#dataSize = dataSize;
       this.#parts = parts;
       this.#removals.set(removals);
     };

@@ -7,8 +7,9 @@ import type { Notification, UndoLog } from './undo-log.ts';
 import { Bytes } from '../types/bytes.ts';
 import type { CollectionType } from '../types/collection.ts';
 import { Lock } from '../types/lock.ts';
-import { isString, PACKED_STRING_BYTES_MAX, readCopyBytes, type StringValue } from '../types/value.ts';
+import { isString, PACKED_STRING_BYTES_MAX, type StringValue } from '../types/value.ts';
 import type { SlotOwnership } from './ownership.ts';
+import { stringCopyBytes } from './copy-charges.ts';
 
 /** The receivers of change notifications. */
 export interface NotificationTargets {
@@ -43,7 +44,7 @@ export function reportPrevious(
   const previous = value instanceof Bytes ? null : value;
   if (!undo.isOpen) return deliverPrevious(audience, key, previous, reason);
   // The value from before the request is shared with the key's undo step, which was charged for it.
-  const bytes = entry.version > undo.writeNumber ? readCopyBytes(value) : 0;
+  const bytes = entry.version > undo.writeNumber ? stringCopyBytes(value.length) : 0;
   undo.defer(new DeferredPrevious(audience, key, previous, reason), bytes);
 }
 

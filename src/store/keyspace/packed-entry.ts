@@ -1,7 +1,7 @@
 import { invariant } from '../base/invariant.ts';
 import type { Collection, CollectionType, Expiring } from '../types/collection.ts';
-import { collectionOf } from '../types/registry.ts';
-import { typeOf, type Value } from '../types/value.ts';
+import { collectionOf, PACKED_TYPES } from '../types/registry.ts';
+import type { Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
 import { type Entry, HeapEntry } from './entry.ts';
 import type { EntryTable } from './entry-table.ts';
@@ -49,12 +49,17 @@ export class PackedEntry implements Entry {
   }
 
   get value(): Value {
+    return this.read(false);
+  }
+
+  /** `borrows`: see `PackedTable.collectionAt`. */
+  read(borrows: boolean): Value {
     const { address, table } = this;
     if (address === 0) return this.unpacked.value;
     if (!table.hasCollection(address)) return (this.knownValue ??= table.valueAt(address));
     const at = this.openedAt;
     if (at !== -1) return table.opened[at]?.value as Value;
-    return (this.knownValue ??= collectionOf(table.collectionAt(address)));
+    return (this.knownValue ??= collectionOf(table.collectionAt(address, borrows)));
   }
 
   /** Whether the key is packed and its value is a string. */
@@ -64,7 +69,9 @@ export class PackedEntry implements Entry {
   }
 
   get type(): CollectionType {
-    return this.isText ? 'string' : typeOf(this.value);
+    const { address, table } = this;
+    if (address === 0) return this.unpacked.type;
+    return table.hasCollection(address) ? (PACKED_TYPES[table.kindAt(address)] as CollectionType) : 'string';
   }
 
   get bytes(): number {
@@ -77,9 +84,9 @@ export class PackedEntry implements Entry {
     return address === 0 ? this.unpacked.savedBytes : this.table.savedAt(address);
   }
 
-  get isDocument(): boolean {
+  get packedSince(): number {
     const { address } = this;
-    return address === 0 ? this.unpacked.isDocument : this.table.hasDocument(address);
+    return address === 0 ? this.unpacked.packedSince : this.table.packedSinceAt(address);
   }
 
   get expiring(): Expiring | null {
@@ -172,6 +179,10 @@ export class PackedEntry implements Entry {
     const { knownValue, table } = this;
     if (typeof knownValue !== 'object' || address === 0 || !table.hasCollection(address)) return false;
     const [known, stored] = [knownValue.pack?.(), table.collectionAt(address)];
-    return known?.kind === stored.kind && known.elements === stored.elements;
+    return (
+      known?.kind === stored.kind &&
+      known.isLarge === stored.isLarge &&
+      known.elements.toString() === stored.elements
+    );
   }
 }

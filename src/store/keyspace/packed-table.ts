@@ -4,7 +4,7 @@
  * ```
  * cell       := usage:i32  timer:i32  keyLength:u16  valueLength:u16  versions  key  (string | collection)
  * versions   := version:u52  createVersion:u52
- * collection := bytes:u16  savedBytes:u16  characters:u16  size:u8  kind:u8  elements
+ * collection := bytes:u17  size:u10  kind:u3  isLarge:u2  savedBytes:u16  characters:u16  elements
  * ```
  *
  * `timer`: the key's position in the expiry heap, or -1. The highest bit of `valueLength` marks a collection.
@@ -22,6 +22,10 @@ import { PackedExpiryHeap, unsuspended } from './packed-expiry-heap.ts';
 import { PackedIndex } from './packed-index.ts';
 import { bucketOf } from './scan-order.ts';
 import type { StoredString } from './stored-string.ts';
+import { PackedTotals } from './packed-totals.ts';
+import { FORMAT_OF } from '../entry-format.ts';
+import { firstPackingFormat } from '../types/packed-sequence.ts';
+import { borrowCell, returnCell } from '../types/working-buffer.ts';
 
 const USAGE = 0;
 const TIMER = 4;
@@ -40,12 +44,13 @@ const HIGH_MASK: number = 2 ** HIGH_BITS - 1;
 const WORD_RANGE: number = 2 ** 32;
 const KEY = 25;
 const IS_COLLECTION = 0x8000;
+/** The positions of the fields in a collection's first word. */
+const SIZE_SHIFT = 17;
+const KIND_SHIFT = 27;
+const LARGE_SHIFT = 30;
 /** Offsets within a collection. */
-const BYTES = 0;
-const SAVED_BYTES = 2;
-const CHARACTERS = 4;
-const SIZE = 6;
-const KIND = 7;
+const SAVED_BYTES = 4;
+const CHARACTERS = 6;
 const ELEMENTS = 8;
 const NO_TIMER = -1;
 /** From this length on, a native call compares faster than a loop. */
@@ -65,6 +70,16 @@ export type CellValue = string | CellCollection;
 
 function lengthOf(value: CellValue): number {
   return typeof value === 'string' ? value.length : ELEMENTS + value.packed.elements.length;
+}
+
+function bitsOf(word: number, from: number, to: number): number {
+  return (word & ((1 << to) - 1)) >> from;
+}
+
+/** `word`: the first one of a collection. */
+function packedSinceIn(word: number, characters: number): number {
+  if (bitsOf(word, KIND_SHIFT, LARGE_SHIFT) === PACKED_KIND.document) return FORMAT_OF.packedDocuments;
+  return firstPackingFormat(bitsOf(word, SIZE_SHIFT, KIND_SHIFT), characters, word >> LARGE_SHIFT !== 0);
 }
 
 function writeVersion(numbers: DataView, cell: number, version: number): void {
@@ -89,11 +104,7 @@ export class PackedTable {
   );
   /** Counts the changes that may invalidate a cached address or value. */
   changes = 0;
-  /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
-  counted = 0;
-  saved = 0;
-  /** The parts of these sums that JSON documents account for. */
-  readonly documents = { counted: 0, saved: 0 };
+  readonly totals: PackedTotals = new PackedTotals();
   /**
    * The collections that the current command is changing, and whose cells are therefore outdated: see
    * `PackedEntry.open`.
@@ -168,7 +179,14 @@ export class PackedTable {
     const bytes = KEY + keyLength + lengthOf(value);
     const moves = cellBytesFor(bytes) !== page.cellBytes;
     if (moves && this.#cells.isFull) return 0;
-    this.#uncount(address);
+    const elements = typeof value === 'string' ? value : value.packed.elements;
+    if (
+      moves ||
+      typeof elements === 'string' ||
+      !elements.isAt(page.bytes, page.offsetOf(address) + KEY + keyLength + ELEMENTS)
+    )
+      returnCell();
+    this.#count(address, -1);
     let target = address;
     if (moves) {
       target = this.#cells.allocate(bytes);
@@ -176,9 +194,10 @@ export class PackedTable {
       const from = page.offsetOf(address);
       page.bytes.copy(to.bytes, to.offsetOf(target), from, from + KEY + keyLength);
       this.#moved(hash, address, target);
-      this.#free(address);
     }
     this.#writeValue(target, keyLength, value);
+    // Last, because the value may have been in the old cell.
+    if (moves) this.#free(address);
     this.#changed();
     return target;
   }
@@ -204,7 +223,7 @@ export class PackedTable {
     numbers.setUint16(at + KEY_LENGTH, keyLength, true);
     numbers.setUint16(at + VALUE_LENGTH, valueLength, true);
     stored.copyTo(page.bytes, at + KEY);
-    this.counted += KEY_OVERHEAD_BYTES + keyLength + valueLength;
+    this.totals.size.add(KEY_OVERHEAD_BYTES + keyLength + valueLength);
     index.add(hash, address);
     if (expiresAt !== 0) this.deadlines.add(expiresAt, address);
     return true;
@@ -212,7 +231,8 @@ export class PackedTable {
 
   delete(address: Address, hash: number): void {
     this.setExpiry(address, 0);
-    this.#uncount(address);
+    returnCell();
+    this.#count(address, -1);
     this.index.delete(hash, address);
     this.#free(address);
     this.#changed();
@@ -268,22 +288,34 @@ export class PackedTable {
     return this.#uint16(address, VALUE_LENGTH) >= IS_COLLECTION;
   }
 
-  hasDocument(address: Address): boolean {
-    if (!this.hasCollection(address)) return false;
-    const page = this.#cells.pageOf(address);
-    const at = page.offsetOf(address) + KEY + this.keyLengthAt(address);
-    return page.numbers.getUint8(at + KIND) === PACKED_KIND.document;
+  /** Returns the collection's {@link PACKED_KIND}. */
+  kindAt(address: Address): number {
+    return bitsOf(this.#int32(address, KEY + this.keyLengthAt(address)), KIND_SHIFT, LARGE_SHIFT);
   }
 
-  collectionAt(address: Address): PackedValue {
+  packedSinceAt(address: Address): number {
+    if (!this.hasCollection(address)) return FORMAT_OF.packedSizes;
+    const at = KEY + this.keyLengthAt(address);
+    return packedSinceIn(this.#int32(address, at), this.#uint16(address, at + CHARACTERS));
+  }
+
+  /** `borrows`: whether the elements stay in the cell, instead of being copied: see `working-buffer.ts`. */
+  collectionAt(address: Address, borrows = false): PackedValue {
     const page = this.#cells.pageOf(address);
-    const { numbers } = page;
-    const at = page.offsetOf(address) + KEY + this.keyLengthAt(address);
+    const { bytes, numbers } = page;
+    const cell = page.offsetOf(address);
+    const at = cell + KEY + numbers.getUint16(cell + KEY_LENGTH, true);
+    const word = numbers.getInt32(at, true);
+    const from = at + ELEMENTS;
+    const to = at + numbers.getUint16(cell + VALUE_LENGTH, true) - IS_COLLECTION;
     return {
-      kind: numbers.getUint8(at + KIND),
-      size: numbers.getUint8(at + SIZE),
+      kind: bitsOf(word, KIND_SHIFT, LARGE_SHIFT),
+      isLarge: word >> LARGE_SHIFT !== 0,
+      size: bitsOf(word, SIZE_SHIFT, KIND_SHIFT),
       characters: numbers.getUint16(at + CHARACTERS, true),
-      elements: page.bytes.latin1Slice(at + ELEMENTS, at + this.valueLengthAt(address)),
+      elements: borrows
+        ? borrowCell(bytes, from, to - from, cell + page.cellBytes - from)
+        : bytes.latin1Slice(from, to),
     };
   }
 
@@ -330,7 +362,8 @@ export class PackedTable {
   countedAt(address: Address): number {
     const keyLength = this.keyLengthAt(address);
     const length = this.#uint16(address, VALUE_LENGTH);
-    const bytes = length < IS_COLLECTION ? length : this.#uint16(address, KEY + keyLength + BYTES);
+    const bytes =
+      length < IS_COLLECTION ? length : bitsOf(this.#int32(address, KEY + keyLength), 0, SIZE_SHIFT);
     return KEY_OVERHEAD_BYTES + keyLength + bytes;
   }
 
@@ -410,14 +443,24 @@ export class PackedTable {
     if (place !== NO_TIMER) this.deadlines.moved(place, to);
   }
 
-  #uncount(address: Address): void {
-    const counted = this.countedAt(address);
-    const saved = this.savedAt(address);
-    this.counted -= counted;
-    this.saved -= saved;
-    if (saved === 0 || !this.hasDocument(address)) return;
-    this.documents.counted -= counted;
-    this.documents.saved -= saved;
+  /** Adds the key to the totals, or subtracts it. */
+  #count(address: Address, sign: 1 | -1): void {
+    const page = this.#cells.pageOf(address);
+    const { numbers } = page;
+    const cell = page.offsetOf(address);
+    const keyLength = numbers.getUint16(cell + KEY_LENGTH, true);
+    const length = numbers.getUint16(cell + VALUE_LENGTH, true);
+    if (length < IS_COLLECTION) return this.totals.size.add(sign * (KEY_OVERHEAD_BYTES + keyLength + length));
+    const at = cell + KEY + keyLength;
+    const word = numbers.getInt32(at, true);
+    this.totals.addCollection(
+      sign,
+      KEY_OVERHEAD_BYTES + keyLength + bitsOf(word, 0, SIZE_SHIFT),
+      numbers.getUint16(at + SAVED_BYTES, true),
+      packedSinceIn(word, numbers.getUint16(at + CHARACTERS, true)),
+      bitsOf(word, KIND_SHIFT, LARGE_SHIFT),
+      bitsOf(word, SIZE_SHIFT, KIND_SHIFT),
+    );
   }
 
   #writeValue(address: Address, keyLength: number, value: CellValue): void {
@@ -428,22 +471,22 @@ export class PackedTable {
     if (typeof value === 'string') {
       numbers.setUint16(cell + VALUE_LENGTH, value.length, true);
       writeLatin1(page.bytes, at, value);
-      this.counted += KEY_OVERHEAD_BYTES + keyLength + value.length;
+      this.totals.size.add(KEY_OVERHEAD_BYTES + keyLength + value.length);
       return;
     }
     const { packed, bytes, savedBytes } = value;
     numbers.setUint16(cell + VALUE_LENGTH, IS_COLLECTION | lengthOf(value), true);
-    numbers.setUint16(at + BYTES, bytes, true);
+    const { size, kind, isLarge, elements } = packed;
+    numbers.setInt32(
+      at,
+      bytes | (size << SIZE_SHIFT) | (kind << KIND_SHIFT) | (isLarge ? 1 << LARGE_SHIFT : 0),
+      true,
+    );
     numbers.setUint16(at + SAVED_BYTES, savedBytes, true);
     numbers.setUint16(at + CHARACTERS, packed.characters, true);
-    numbers.setUint8(at + SIZE, packed.size);
-    numbers.setUint8(at + KIND, packed.kind);
-    writeLatin1(page.bytes, at + ELEMENTS, packed.elements);
-    this.counted += KEY_OVERHEAD_BYTES + keyLength + bytes;
-    this.saved += savedBytes;
-    if (packed.kind !== PACKED_KIND.document) return;
-    this.documents.counted += KEY_OVERHEAD_BYTES + keyLength + bytes;
-    this.documents.saved += savedBytes;
+    if (typeof elements === 'string') writeLatin1(page.bytes, at + ELEMENTS, elements);
+    else elements.copyTo(page.bytes, at + ELEMENTS);
+    this.#count(address, 1);
   }
 
   #text(address: Address, field: number, length: number): string {

@@ -1,5 +1,6 @@
 /** The undo step for one key: see `undo-log.ts`. */
-import { readCopyBytes, type Value } from '../types/value.ts';
+import type { Value } from '../types/value.ts';
+import type { DataSize } from './data-size.ts';
 import { type Entry, TimedEntry } from './entry.ts';
 import type { UndoStep } from './undo-log.ts';
 
@@ -17,6 +18,7 @@ export function ownObjectBytes(value: Value): number {
 
 interface Owner {
   readonly size: number;
+  readCopyBytes(value: Value): number;
   putBack(saved: SavedKey): void;
 }
 
@@ -35,20 +37,10 @@ export class SavedKey implements UndoStep {
   readonly usage: number;
   readonly times: Pick<TimedEntry, 'createdAt' | 'updatedAt'> | null;
   readonly size: number;
-  readonly bytes: number;
-  readonly savedBytes: number;
-  readonly savedByDocuments: number;
+  readonly dataSize: DataSize;
   readonly removal: number;
 
-  constructor(
-    keyspace: Owner,
-    key: string,
-    entry: Entry | undefined,
-    bytes: number,
-    savedBytes: number,
-    savedByDocuments: number,
-    removal: number,
-  ) {
+  constructor(keyspace: Owner, key: string, entry: Entry | undefined, dataSize: DataSize, removal: number) {
     const value = entry?.value;
     this.keyspace = keyspace;
     this.key = key;
@@ -61,15 +53,15 @@ export class SavedKey implements UndoStep {
     this.times =
       entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;
     this.size = keyspace.size;
-    this.bytes = bytes;
-    this.savedBytes = savedBytes;
-    this.savedByDocuments = savedByDocuments;
+    this.dataSize = dataSize.copy();
     this.removal = removal;
   }
 
   /** The memory that the step keeps alive besides itself. */
   get heldBytes(): number {
-    return this.value === undefined ? 0 : ownObjectBytes(this.value) + readCopyBytes(this.value);
+    return this.value === undefined
+      ? 0
+      : ownObjectBytes(this.value) + this.keyspace.readCopyBytes(this.value);
   }
 
   undo(): void {

@@ -9,6 +9,7 @@
  * nodes, and scripts can observe the size.
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+import type { WorkingBuffer } from './working-buffer.ts';
 
 /**
  * Type names as TYPE reports them. `string` here is a mutable or compressed string; other strings are plain
@@ -37,10 +38,14 @@ export interface Collection {
   /** Approximate memory in bytes if the elements are objects. The same on every node. O(1). */
   readonly bytes: number;
   /**
-   * How much less than `bytes` the collection counts from log format 8 on (a JSON document: 9), because it is
+   * How much less than `bytes` the collection counts from the log format `packedSince` on, because it is
    * packed. Depends only on the contents, not on how this node stores them. O(1).
    */
   readonly savedBytes?: number;
+  /**
+   * The first log format in which every member packs such a collection. By default `FORMAT_OF.packedSizes`.
+   */
+  readonly packedSince?: number;
   /** Upper bound of the part of `bytes` that is not allocated until it is written. Differs between nodes. */
   readonly unwrittenBytes?: number;
   /** Expiry times of the collection's parts (hash fields). Null if no part has one. */
@@ -93,10 +98,13 @@ export const PACKED_HEADER_BYTES = 8;
 export interface PackedValue {
   /** One of {@link PACKED_KIND}. */
   readonly kind: number;
+  /** Whether Redis would have converted the collection to a hash table or a skip list. */
+  readonly isLarge: boolean;
   /** Number of elements, and the total length of their names and values. */
   readonly size: number;
   readonly characters: number;
-  readonly elements: string;
+  /** A working buffer is valid only until another collection is used. */
+  readonly elements: string | WorkingBuffer;
 }
 
 /** The class of a type of collection. */

@@ -1,6 +1,6 @@
 /**
  * Hashes: fields with values in a {@link MemberTable}, and a second tree of the fields that have a TTL,
- * ordered by expiry time. A small hash without such fields is packed.
+ * ordered by expiry time. A hash without such fields is packed while it fits.
  *
  * An expired field is missing for every command, so every lookup needs the time. The field takes memory until
  * {@link Hash.remove} or a write removes it, both of which go through the log.
@@ -15,14 +15,23 @@ import {
   PACKED_KIND,
   type PackedValue,
 } from './collection.ts';
-import { hashOf, MemberTable, type Named } from './member-table.ts';
+import { MemberTable, type Named } from './member-table.ts';
+import { hashOf } from './name-hash.ts';
 import { argumentAt } from '../base/arguments.ts';
 import { writeLatin1 } from '../base/latin1.ts';
-import { type ElementCodec, isPackable, PackedSequence, savedByPacking } from './packed-sequence.ts';
+import {
+  CHARACTERS_MAX,
+  type ElementCodec,
+  firstPackingFormat,
+  isPackable,
+  PackedSequence,
+  savedByPacking,
+} from './packed-sequence.ts';
 import { type Choices, choicesOf } from './random-choice.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { searchSteps } from '../base/steps.ts';
+import type { ReplyWriter } from '../reply.ts';
 
 /** Latest expiry time of a field that Redis accepts, as Unix time in milliseconds: the year 4199. */
 export const EXPIRY_MAX: number = 2 ** 46 - 1;
@@ -32,6 +41,8 @@ const LISTPACK_FIELDS_MAX = 512;
 const LISTPACK_BYTES_MAX = 64;
 /** Approximate memory of a field's expiry time. */
 const EXPIRY_BYTES = 32;
+/** The encoded expiry time of a field without one. */
+const NO_EXPIRY = '\0';
 
 export interface Field extends Named {
   readonly value: string;
@@ -56,6 +67,7 @@ function byExpiry(a: Field, b: Field): number {
 const CODEC: ElementCodec<Field> = {
   kind: PACKED_KIND.hash,
   overheadBytes: 2,
+  charactersMax: CHARACTERS_MAX,
   value: {
     lengthOf: ({ value }) => value.length,
     write: ({ value }, bytes, at) => writeLatin1(bytes, at, value),
@@ -78,7 +90,7 @@ export class Hash implements Collection, Expiring {
   #characters: number;
 
   constructor(packed?: PackedValue) {
-    this.#table = new MemberTable(new PackedSequence(CODEC, packed));
+    this.#table = new MemberTable(new PackedSequence(CODEC, packed), packed?.isLarge);
     this.#characters = packed?.characters ?? 0;
   }
 
@@ -100,16 +112,20 @@ export class Hash implements Collection, Expiring {
   }
 
   get savedBytes(): number {
-    if (this.#table.large || this.expiring !== null) return 0;
+    if (this.expiring !== null) return 0;
     return savedByPacking(CODEC, this.#table.size, this.#characters, this.bytes);
   }
 
+  get packedSince(): number {
+    return firstPackingFormat(this.#table.size, this.#characters, this.#table.large);
+  }
+
   pack(): PackedValue | null {
-    if (this.expiring === null && isPackable(this.#table.size, this.#characters)) {
+    if (this.expiring === null && isPackable(CODEC, this.#table.size, this.#characters)) {
       this.#table.pack(CODEC);
       this.#deadlines = null;
     }
-    return this.#table.packed?.toValue(this.#characters) ?? null;
+    return this.#table.packed?.toValue(this.#characters, this.#table.large) ?? null;
   }
 
   fork(): Hash {
@@ -142,7 +158,8 @@ export class Hash implements Collection, Expiring {
   put(name: string, value: string, expiresAt: number | null = null): Field | undefined {
     meter.work((expiresAt === null ? 2 : 4) * searchSteps(this.#table.size, name));
     const field: Field = { name, hash: hashOf(name), value, expiresAt };
-    if (expiresAt !== null || isTooLong(name, value)) this.#table.unpack();
+    if (expiresAt !== null) this.#table.unpack();
+    if (isTooLong(name.length, value.length)) this.#table.grow();
     const before = this.#table.put(field);
     if (before === undefined) this.#characters += name.length + value.length;
     else {
@@ -150,7 +167,7 @@ export class Hash implements Collection, Expiring {
       if (before.expiresAt !== null) this.#deadlines?.delete(before);
     }
     if (expiresAt !== null) (this.#deadlines ??= new Tree(byExpiry)).put(field);
-    if (isTooLong(name, value) || this.#table.size > LISTPACK_FIELDS_MAX) this.#table.grow();
+    if (this.#table.size > LISTPACK_FIELDS_MAX) this.#table.grow();
     return before;
   }
 
@@ -168,6 +185,16 @@ export class Hash implements Collection, Expiring {
   visit(now: number, visit: (field: Field) => void): void {
     this.#table.visit((field) => {
       if (isAlive(field, now)) visit(field);
+    });
+  }
+
+  /** Writes the names and values of all fields that have not expired at `now`. */
+  reply(now: number, reply: ReplyWriter): void {
+    const { packed } = this.#table;
+    if (packed !== null) return packed.reply(reply);
+    this.visit(now, ({ name, value }) => {
+      reply.bulk(name);
+      reply.bulk(value);
     });
   }
 
@@ -232,6 +259,8 @@ export class Hash implements Collection, Expiring {
   /** Writes whether the table is large, then the fields: name, value, and expiry time or 0. */
   encode(cursor: number, writer: ByteWriter, bytesMax: number): number | null {
     if (cursor === 0) writer.byte(this.#table.large ? 1 : 0);
+    const { packed } = this.#table;
+    if (packed !== null) return packed.encode(cursor, writer, bytesMax, NO_EXPIRY);
     let next = cursor;
     this.#table.visit(({ name, value, expiresAt }) => {
       writer.string(name);
@@ -250,17 +279,39 @@ export class Hash implements Collection, Expiring {
       if (large === 1) this.#table.grow();
     }
     const { large } = this.#table;
-    do {
-      const name = reader.string('a field');
-      const value = reader.string('the value of a field');
-      const expiresAt = reader.varint('the expiry time of a field');
-      if (this.put(name, value, expiresAt === 0 ? null : expiresAt) !== undefined)
-        reader.fail('corrupt hash: duplicate field');
-    } while (reader.remaining > 0);
+    do this.#decodeField(reader);
+    while (reader.remaining > 0);
     if (this.#table.large !== large) reader.fail('corrupt hash: too large for the small encoding');
+  }
+
+  #decodeField(reader: ByteReader): void {
+    const { source, position: from } = reader;
+    const nameLength = reader.skipString('a field');
+    const nameEnd = reader.position;
+    const valueLength = reader.skipString('the value of a field');
+    const to = reader.position;
+    const expiresAt = reader.varint('the expiry time of a field');
+    const { packed, large, size } = this.#table;
+    const keepsEncoding = large || (size < LISTPACK_FIELDS_MAX && !isTooLong(nameLength, valueLength));
+    // A request must be charged as by `put`. A snapshot's bytes are copied without creating any string.
+    if (
+      !meter.isOn &&
+      expiresAt === 0 &&
+      keepsEncoding &&
+      packed?.pushEncoded(source, from, nameLength, valueLength, to, large)
+    ) {
+      this.#characters += nameLength + valueLength;
+      return;
+    }
+    const name = argumentAt(source, nameEnd - nameLength, nameEnd);
+    if (
+      this.put(name, argumentAt(source, to - valueLength, to), expiresAt === 0 ? null : expiresAt) !==
+      undefined
+    )
+      reader.fail('corrupt hash: duplicate field');
   }
 }
 
-function isTooLong(name: string, value: string): boolean {
-  return name.length > LISTPACK_BYTES_MAX || value.length > LISTPACK_BYTES_MAX;
+function isTooLong(nameLength: number, valueLength: number): boolean {
+  return nameLength > LISTPACK_BYTES_MAX || valueLength > LISTPACK_BYTES_MAX;
 }

@@ -12,6 +12,7 @@ import { numberOf } from '../json/numbers.ts';
 import { packedValueAt, packJson } from '../json/packed.ts';
 import { Builder, Container, type Json, memoryOf } from '../json/value.ts';
 import { type Collection, PACKED_HEADER_BYTES, PACKED_KIND, type PackedValue } from './collection.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 
 const TAG = { null: 0, false: 1, true: 2, integer: 3, float: 4, string: 5, array: 6, object: 7 } as const;
 const DOCUMENT_OVERHEAD_BYTES = 80;
@@ -40,7 +41,8 @@ export class JsonDocument implements Collection {
     this.#root = root;
   }
 
-  static ofPacked({ elements }: PackedValue): JsonDocument {
+  static ofPacked(packed: PackedValue): JsonDocument {
+    const elements = packed.elements.toString();
     const document = new JsonDocument(packedValueAt(elements, 0));
     document.#packed = elements;
     return document;
@@ -63,9 +65,15 @@ export class JsonDocument implements Collection {
     return packed === null ? 0 : this.bytes - PACKED_HEADER_BYTES - packed.length;
   }
 
+  get packedSince(): number {
+    return FORMAT_OF.packedDocuments;
+  }
+
   pack(): PackedValue | null {
     const elements = this.#packOnce();
-    return elements === null ? null : { kind: PACKED_KIND.document, size: 0, characters: 0, elements };
+    return elements === null
+      ? null
+      : { kind: PACKED_KIND.document, isLarge: false, size: 0, characters: 0, elements };
   }
 
   fork(): JsonDocument {

@@ -12,6 +12,7 @@ import {
 } from './collection.ts';
 import {
   type ElementCodec,
+  firstPackingFormat,
   packedIfSmall,
   PackedSequence,
   savedByPacking,
@@ -35,6 +36,8 @@ const COMPARISON_STEPS = 20;
 const CODEC: ElementCodec<string> = {
   kind: PACKED_KIND.list,
   overheadBytes: 1,
+  // Queues move all their bytes at every pop, and long elements take little more memory as objects.
+  charactersMax: 8 * 1024,
   value: null,
   nameOf: (element) => element,
   read: (name) => name,
@@ -67,6 +70,10 @@ export class List implements Collection {
 
   get savedBytes(): number {
     return savedByPacking(CODEC, this.size, this.#characters, this.bytes);
+  }
+
+  get packedSince(): number {
+    return firstPackingFormat(this.size, this.#characters);
   }
 
   pack(): PackedValue | null {
@@ -204,6 +211,7 @@ export class List implements Collection {
   }
 
   encode(cursor: number, writer: ByteWriter, bytesMax: number): number | null {
+    if (this.#elements instanceof PackedSequence) return this.#elements.encode(cursor, writer, bytesMax);
     let next = cursor;
     this.#elements.visit(cursor, this.#elements.size, (element) => {
       writer.string(element);

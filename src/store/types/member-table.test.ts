@@ -1,6 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { hashOf, MemberTable, type Named } from './member-table.ts';
+import { MemberTable, type Named } from './member-table.ts';
+import { hashOf } from './name-hash.ts';
 
 interface Item extends Named {
   readonly value: number;

@@ -1,15 +1,16 @@
 /**
  * The table underlying hashes and sets: elements with distinct names.
  *
- * A small table keeps its elements in insertion order, as Redis does, and searches them linearly. It is
- * packed while they fit into a {@link PackedSequence}, and an array otherwise. A large
- * table keeps them in a {@link Tree}, ordered by a hash of their names. Lookups take O(log n), and the order
- * is the same on every node, regardless of history. A scan cursor is a position in that order, so it stays
- * valid while elements are added and deleted. A large table stays large until it is emptied (Redis also
- * converts in one direction only).
+ * A small table keeps its elements in insertion order, as Redis does. A large table orders them by a hash of
+ * their names, which is the same order on every node, regardless of history. A scan cursor is a position in
+ * that order, so it stays valid while elements are added and deleted. A large table stays large until it is
+ * emptied (Redis also converts in one direction only).
+ *
+ * Either is packed while its elements fit into a {@link PackedSequence}. Otherwise a small table is an array,
+ * and a large one a {@link Tree}.
  */
 import { compareNames } from '../base/compare.ts';
-import { fnv1a } from '../base/fnv.ts';
+import { hashOf } from './name-hash.ts';
 import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
@@ -23,14 +24,6 @@ export interface Named {
   readonly hash: number;
 }
 
-/** A hash of 30 bits, based on FNV-1a. V8 stores such numbers without an allocation. */
-export function hashOf(name: string): number {
-  // Murmur3's last step. With FNV alone, short names have similar high bits.
-  let hash = Math.imul(fnv1a(name), 0x85eb_ca6b);
-  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2_ae35);
-  return (hash ^ (hash >>> 16)) & 0x3fff_ffff;
-}
-
 function inOrder(a: Named, b: Named): number {
   if (a.hash !== b.hash) return a.hash - b.hash;
   return compareNames(a, b);
@@ -40,12 +33,44 @@ function keyOf({ hash }: Named): number {
   return hash;
 }
 
-function putPacked<E extends Named>(packed: PackedSequence<E>, element: E): E | undefined {
+function putPacked<E extends Named>(packed: PackedSequence<E>, element: E, isLarge: boolean): E | undefined {
   const index = packed.indexOf(element.name);
-  const there = packed.at(index);
-  if (there === undefined) packed.push(element);
-  else packed.replaceAt(index, element);
+  const there = packed.at(index, element.name);
+  if (there !== undefined) packed.replaceAt(index, element);
+  else packed.insertAt(isLarge ? rankByHash(packed, element) : packed.size, element);
   return there;
+}
+
+function rankByHash<E extends Named>(packed: PackedSequence<E>, element: E): number {
+  return packed.bisect((index) => {
+    const hash = packed.hashAt(index);
+    return hash === element.hash ? inOrder(packed.at(index) as E, element) > 0 : hash > element.hash;
+  });
+}
+
+function treeOf<E extends Named>(ordered: readonly E[]): Tree<E> {
+  const tree = new Tree<E>(inOrder, keyOf);
+  for (const element of ordered) tree.push(element);
+  return tree;
+}
+
+/** Like {@link scanByHash}, for a packed sequence in any order. Decodes only the elements of this step. */
+export function scanPacked<E extends Pick<Named, 'name'>>(
+  packed: PackedSequence<E>,
+  cursor: number,
+  count: number,
+  visit: (element: E) => void,
+): number {
+  const hashes = new Int32Array(packed.size).map((_, index) => packed.hashAt(index));
+  const remaining = hashes.filter((hash) => hash >= cursor).sort();
+  const last = remaining[count - 1] ?? Infinity;
+  const next = remaining.find((hash) => hash > last) ?? Infinity;
+  const step: (Named & { readonly element: E })[] = [];
+  hashes.forEach((hash, index) => {
+    const element = hash >= cursor && hash <= next ? packed.at(index) : undefined;
+    if (element !== undefined) step.push({ name: element.name, hash, element });
+  });
+  return scanByHash(treeOf(step.sort(inOrder)), keyOf, cursor, count, ({ element }) => visit(element));
 }
 
 /** One step of a scan of a tree that is ordered by hash: see {@link MemberTable.scan}. */
@@ -83,8 +108,10 @@ export class MemberTable<E extends Named> {
   /** Whether `#items` is shared with a copy-on-write fork. If so, the next change copies it first. */
   #shared = false;
   #tree: Tree<E> | null = null;
+  #isLarge: boolean;
 
-  constructor(packed: PackedSequence<E> | null = null) {
+  constructor(packed: PackedSequence<E> | null = null, isLarge = false) {
+    this.#isLarge = isLarge;
     this.#packed = packed;
     this.#items = packed === null ? [] : null;
   }
@@ -95,7 +122,7 @@ export class MemberTable<E extends Named> {
 
   /** Whether elements are in the order of their hashes. */
   get large(): boolean {
-    return this.#tree !== null;
+    return this.#isLarge;
   }
 
   /** The elements, if they are packed. */
@@ -103,24 +130,23 @@ export class MemberTable<E extends Named> {
     return this.#packed;
   }
 
-  /** Packs a small table. Its elements must fit. */
+  /** The elements must fit. */
   pack(codec: ElementCodec<E>): void {
-    if (this.#items === null) return;
-    this.#packed = PackedSequence.of(codec, this.#items);
-    this.#items = null;
+    this.#packed ??= PackedSequence.of(codec, this.#items ?? this.#large.slice());
+    this.#items = this.#tree = null;
   }
 
   /** Converts packed elements to objects. */
   unpack(): void {
     if (this.#packed === null) return;
-    this.#items = this.#packed.slice();
+    if (this.#isLarge) this.#tree = treeOf(this.#packed.slice());
+    else this.#items = this.#packed.slice();
     this.#shared = false;
     this.#packed = null;
   }
 
   fork(): MemberTable<E> {
-    if (this.#packed !== null) return new MemberTable(this.#packed.fork());
-    const fork = new MemberTable<E>();
+    const fork = new MemberTable(this.#packed?.fork(), this.#isLarge);
     fork.#items = this.#items;
     fork.#tree = this.#tree?.fork() ?? null;
     fork.#shared = true;
@@ -128,18 +154,17 @@ export class MemberTable<E extends Named> {
     return fork;
   }
 
-  /** Converts the table to the large representation. */
+  /** Makes the table large. */
   grow(): void {
-    this.unpack();
-    if (this.#items === null) return;
-    const tree = new Tree<E>(inOrder, keyOf);
-    for (const item of sortWithProgress(this.#items.slice(), inOrder)) tree.push(item);
-    this.#tree = tree;
+    if (this.#isLarge) return;
+    this.#isLarge = true;
+    this.#packed &&= this.#packed.toSorted(inOrder);
+    this.#tree = this.#items && treeOf(sortWithProgress(this.#items.slice(), inOrder));
     this.#items = null;
   }
 
   get(name: string): E | undefined {
-    if (this.#packed !== null) return this.#packed.at(this.#packed.indexOf(name));
+    if (this.#packed !== null) return this.#packed.find(name);
     const hash = hashOf(name);
     if (this.#items === null) return this.#large.get({ name, hash } as E);
     const place = this.#indexOf(name, hash);
@@ -159,7 +184,7 @@ export class MemberTable<E extends Named> {
   /** Adds the element. Replaces and returns an element with the same name. */
   put(element: E): E | undefined {
     meter.charge(OBJECT_BYTES + SLOT_BYTES);
-    if (this.#packed?.fits(element) === true) return putPacked(this.#packed, element);
+    if (this.#packed?.fits(element) === true) return putPacked(this.#packed, element, this.#isLarge);
     this.unpack();
     if (this.#items === null) return this.#large.put(element);
     const items = this.#own(this.#items);
@@ -209,14 +234,13 @@ export class MemberTable<E extends Named> {
    * exactly once. A small one is visited whole in one step.
    */
   scan(cursor: number, count: number, visit: (element: E) => void): number {
-    const tree = this.#tree;
-    if (tree === null) {
+    if (!this.#isLarge) {
       this.visit((element) => {
         visit(element);
       });
       return 0;
     }
-    return scanByHash(tree, keyOf, cursor, count, visit);
+    return scanByHash(this.#packed ?? this.#large, keyOf, cursor, count, visit);
   }
 
   get #large(): Tree<E> {

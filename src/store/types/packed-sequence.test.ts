@@ -30,7 +30,8 @@ function packingSwitch(): { isOn: boolean } {
   return state;
 }
 
-function commandsFrom(random: Random): () => string[] {
+/** `scale` multiplies the number of distinct names, and of the elements in one command. */
+function commandsFrom(random: Random, scale: number): () => string[] {
   const below = (max: number) => Math.floor(random.next() * max);
   const pick = <T>(items: readonly T[]) => items[below(items.length)]!;
   const index = () => String(pick([0, 1, -1, below(10), below(200), -below(200)]));
@@ -43,10 +44,17 @@ function commandsFrom(random: Random): () => string[] {
     const [number, otherNumber] = [below(KEYS), below(KEYS)];
     // The keys of one number have short elements. The others also reach the limits in bytes.
     const lengths = [[0], [0, 12, 13, 40, 64], [0, 0, 13, 64, 64, 65, 127, 128, 300]][number]!;
-    const name = () => (below(50) === 0 ? '' : `${below(pick([8, 220]))}\xe9`.padStart(pick(lengths), '\0'));
+    const name = () =>
+      below(50) === 0
+        ? ''
+        : `${below(pick([8, 220 * scale, 220 * scale]))}\xe9`.padStart(pick(lengths), '\0');
     const integer = () =>
-      pick([String(below(220) - 20), `92233720368547758${below(8).toString().padStart(2, '0')}`]);
-    const many = (element: () => string[]) => range(pick([1, 1, 1, 2, 5, 30, 125])).flatMap(element);
+      pick([
+        String(below(220 * scale) - 20),
+        String(pick([-1, 1]) * 2 ** below(54) - below(2)),
+        `92233720368547758${below(8).toString().padStart(2, '0')}`,
+      ]);
+    const many = (element: () => string[]) => range(pick([1, 1, 1, 2, 5, 30, 125 * scale])).flatMap(element);
     const [hash, list, set, integers, zset] = ['h', 'l', 's', 'i', 'z'].map((type) => type + number) as [
       string,
       string,
@@ -65,6 +73,7 @@ function commandsFrom(random: Random): () => string[] {
     ) as [string, string, string];
     const commands: (() => string[])[] = [
       () => ['HSET', hash, ...many(() => [name(), name()])],
+      () => ['HSET', hash, name(), name().padEnd(pick([0, 2000, 16_383, 16_384]))],
       () => ['HSETNX', hash, name(), integer()],
       () => ['HINCRBY', hash, name(), '1000'],
       () => ['HDEL', hash, ...many(() => [name()])],
@@ -102,7 +111,15 @@ function commandsFrom(random: Random): () => string[] {
       () => [pick(['ZPOPMIN', 'ZPOPMAX', 'ZRANDMEMBER']), zset, String(below(30))],
       () => ['ZRANGESTORE', otherZset, zset, index(), index()],
       () => [pick(['ZUNIONSTORE', 'ZINTERSTORE']), zset, '2', zset, pick([otherZset, otherSet])],
-      () => [pick(['HSCAN', 'SSCAN', 'ZSCAN']), key, '0'],
+      () => [
+        pick(['HSCAN', 'SSCAN', 'ZSCAN']),
+        key,
+        String(pick([0, below(2 ** 30)])),
+        'COUNT',
+        String(1 + below(40)),
+      ],
+      () => ['ZSCAN', zset, String(below(2 ** 30))],
+      () => ['SMEMBERS', anySet],
       () => [pick(['DUMP', 'TYPE', 'GET', 'DEL', 'PERSIST']), key],
       () => [
         ...pick([
@@ -127,15 +144,24 @@ function commandsFrom(random: Random): () => string[] {
 /** Exceeds every budget, so that its transaction is rolled back. */
 const ABORT = call('SETRANGE', 'large', '400000000', 'x');
 
-test.each([1, 2, 3])(
-  'packed collections and objects give the same replies, events, charges, sizes and snapshots: seed %i',
-  (seed) => {
+test.each([
+  [1, 1],
+  [2, 2],
+  [3, 5],
+])(
+  'packed collections and objects give the same replies, events, charges, sizes and snapshots: seed %i, scale %i',
+  (seed, scale) => {
     const random = new Random();
     random.seed(seed, 0);
-    const nextCommand = commandsFrom(random);
+    const nextCommand = commandsFrom(random, scale);
     const packing = packingSwitch();
-    const charge = vi.spyOn(meter, 'charge');
-    onTestFinished(() => charge.mockRestore());
+    let charged = 0;
+    const charge = meter.charge.bind(meter);
+    meter.charge = (bytes) => {
+      charged += bytes;
+      charge(bytes);
+    };
+    onTestFinished(() => void Reflect.deleteProperty(meter, 'charge'));
     const objects = new StateMachine({ kind: 'heap', timed: false });
     const library = new StateMachine({ kind: 'heap', timed: false });
     const server = new StateMachine();
@@ -143,22 +169,23 @@ test.each([1, 2, 3])(
     const stores = [objects, library, server, restarted];
     for (const { databases } of stores) databases.count = 2;
     const events = stores.map((store) => eventsOf(store));
+    const frameBytes = 2048 * scale;
     let saving = {
       encoder: server.startSnapshot(),
       blocks: [] as Uint8Array[],
-      expected: snapshotOf(objects),
+      expected: snapshotOf(objects, frameBytes),
     };
     const seen = { snapshots: 0, inCells: 0, rollbacks: 0 };
 
     for (let now = 1; now <= 1500; now++) {
-      const format = now < 200 ? FORMAT_OF.shards : FORMAT_MAX;
+      const format = now < 200 ? FORMAT_OF.shards : now < 400 ? FORMAT_OF.packedDocuments : FORMAT_MAX;
       const calls = range(random.next() < 0.2 ? 4 : 1).map(() => call(...nextCommand()));
       if (calls.length > 1 && format === FORMAT_MAX && random.next() < 0.5) calls.push(ABORT);
       const { command, args } = calls[0]!;
       const [expected, ...others] = stores.map((store, at) => {
         packing.isOn = store !== objects;
         const recorder = new Recorder();
-        charge.mockClear();
+        charged = meter.steps = 0;
         store.beginEntry(now, now, format);
         if (format === FORMAT_MAX) store.allowance = allowanceWith(store.bytes, 1e7, 1e7);
         const stopped =
@@ -168,18 +195,24 @@ test.each([1, 2, 3])(
         if (stopped !== null) seen.rollbacks++;
         if (now % 10 === 0) store.expire(store.dueKeys(now, Infinity).toSorted());
         store.endEntry();
-        const charged = charge.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0);
-        return [recorder.replies, events[at]!.splice(0), charged, store.bytes, store.version(args[1]!)];
+        return [
+          recorder.replies,
+          events[at]!.splice(0),
+          charged,
+          meter.steps,
+          store.bytes,
+          store.version(args[1]!),
+        ];
       });
       for (const actual of others) expect(actual, `${now}: ${args[0]}`).toEqual(expected);
       const entry = server.stored(args[1]!);
       if (entry !== undefined && isPacked(entry)) seen.inCells++;
 
-      const block = saving.encoder.next(1024);
+      const block = saving.encoder.next(frameBytes);
       if (block !== null) saving.blocks.push(block);
       else {
         expect(Buffer.concat(saving.blocks).equals(Buffer.concat(saving.expected))).toBe(true);
-        saving = { encoder: server.startSnapshot(), blocks: [], expected: snapshotOf(objects) };
+        saving = { encoder: server.startSnapshot(), blocks: [], expected: snapshotOf(objects, frameBytes) };
         seen.snapshots++;
         restarted.replaceWith(restored(saving.expected));
       }
@@ -203,7 +236,7 @@ test.each([
     const { store } = harness;
     const sizes = () => [
       store.bytes,
-      store.packedBytes,
+      store.databases.packed.counted,
       restored(snapshotOf(store)).bytes,
       harness.run('MEMORY', 'USAGE', 'key'),
     ];
@@ -215,6 +248,54 @@ test.each([
     expect(store.sampleKeys('all', 1, () => 0)[0]?.bytes).toBe(after);
   },
 );
+
+const MANY = range(300).map((at) => `member:${1000 + at}`);
+
+test.each([
+  ['a hash with a long value', ['HSET', 'data', 'x'.repeat(2000), 'state', 'new'], 2527, 2155],
+  ['a wide hash', ['HSET', ...MANY.flatMap((name) => [name, 'value'])], 24_387, 5539],
+  ['a set', ['SADD', ...MANY], 22_887, 3739],
+  ['a set of integers', ['SADD', ...range(300).map((at) => `${1e6 + at}`)], 2787, 1339],
+  ['a sorted set', ['ZADD', ...MANY.flatMap((name) => ['1', name])], 34_887, 6439],
+  ['a list', ['RPUSH', ...MANY], 22_887, 3739],
+])(
+  '%s is in a cell, but counts as objects until the first entry of format 10',
+  (_, [name, ...args], before, after) => {
+    const harness = new Harness(FORMAT_OF.packedDocuments);
+    const { store } = harness;
+    const sizes = () => [store.bytes, restored(snapshotOf(store)).bytes, store.databases.packed.onAllNodes];
+    harness.run(name!, 'key', ...args);
+    expect([...sizes(), store.packedBytes]).toEqual([before, before, 0, after]);
+    store.beginEntry(2, harness.now, FORMAT_OF.packingByTotalSize);
+    store.endEntry();
+    expect([...sizes(), store.databases.packed.extraOnOlderNodes]).toEqual([after, after, after, 0]);
+  },
+);
+
+test.each([0, 1e6, 1e12, -9e18])(
+  'removing a member never makes a set of integers from %d on count more',
+  (first) => {
+    const harness = new Harness(FORMAT_MAX);
+    harness.run('SADD', 'key', ...range(512).map((at) => `${BigInt(first) + BigInt(at)}`));
+    const sizes = range(512).map(() => (harness.run('SPOP', 'key'), harness.store.bytes));
+    expect(sizes).toEqual(sizes.toSorted((a, b) => b - a));
+  },
+);
+
+test('reading or changing a short field does not copy the rest of a hash out of its cell', () => {
+  const harness = new Harness(FORMAT_MAX);
+  for (const key of ['a', 'b']) harness.run('HSET', key, 'data', 'x'.repeat(10_000), 'tries', '0');
+  const copies = vi.spyOn(Buffer.prototype as Buffer, 'latin1Slice');
+  onTestFinished(() => copies.mockRestore());
+  for (const key of ['a', 'b', 'a']) {
+    harness.run('HSET', key, 'tries', '9', 'state', 'done');
+    expect([harness.run('HINCRBY', key, 'tries', '1'), harness.run('HGET', key, 'state')]).toEqual([
+      10,
+      'done',
+    ]);
+  }
+  expect(copies.mock.results.filter(({ value }) => value.length > 1000).length).toBe(0);
+});
 
 test.each([
   ['SUNION', ['SADD', 'key'], (keys: string[]) => [call('SUNION', ...keys.map(() => 'key'))]],
@@ -242,7 +323,7 @@ test.each([
 ])('%s is rejected when no memory is left for the elements that it unpacks', (...args) => {
   const harness = new Harness(FORMAT_MAX);
   harness.run('SADD', 'small', ...TEN);
-  harness.run('SADD', 'large', ...range(200).map((at) => `other:${at}`));
+  harness.run('SADD', 'large', ...range(600).map((at) => `other:${at}`));
   harness.run('HSET', 'hash', ...TEN);
   const { bytes } = harness.store;
   harness.allowance = allowanceWith(bytes, 0, 0);
@@ -250,16 +331,16 @@ test.each([
   expect(harness.store.bytes).toBe(bytes);
 });
 
-test('a list moves to the heap above 160 elements, and back to a cell at 128 with its TTL', () => {
+test('a list moves to the heap above 640 elements, and back to a cell at 512 with its TTL', () => {
   const harness = new Harness(FORMAT_MAX);
   const isInCellAfter = (...args: string[]): boolean => {
     harness.run(...args);
     return isPacked(harness.store.stored('key')!);
   };
-  expect(isInCellAfter('RPUSH', 'key', ...range(160).map(String))).toBe(true);
+  expect(isInCellAfter('RPUSH', 'key', ...range(640).map(String))).toBe(true);
   harness.run('PEXPIRE', 'key', '5000');
   expect(isInCellAfter('RPUSH', 'key', 'more')).toBe(false);
-  expect(isInCellAfter('LTRIM', 'key', '0', '128')).toBe(false);
+  expect(isInCellAfter('LTRIM', 'key', '0', '512')).toBe(false);
   expect(isInCellAfter('RPOP', 'key')).toBe(true);
   expect([harness.run('PTTL', 'key'), harness.store.databases.expiring]).toEqual([5000, 1]);
 });

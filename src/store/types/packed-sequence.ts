@@ -1,33 +1,40 @@
 /**
- * The elements of a small collection as one byte string, like Redis's listpack.
+ * The elements of a small collection as one run of bytes, like Redis's listpack.
  *
- * ```
- * sequence := element*
- * element  := length name                 in a list or a set
- *           | length name length value    in a hash or a sorted set
- * ```
- *
- * A length takes one byte, or two from 128 on. This is not a stable format: it never leaves the process.
- *
- * The byte string is immutable, so a fork shares it, and it stays valid whatever happens to the cell that it
- * was read from. Operations run in one working buffer, which holds the sequence that was used last. A command
- * therefore copies the bytes in and out once, and decodes only the elements that it needs.
+ * Operations run in a {@link WorkingBuffer}, and decode only the elements that they need. Without one, the
+ * bytes are an immutable string, which forks share.
  */
 import { argumentAt } from '../base/arguments.ts';
+import { type ByteWriter, copyBytes } from '../base/bytes.ts';
+import { invariant } from '../base/invariant.ts';
 import { writeLatin1 } from '../base/latin1.ts';
 import { Tree } from '../base/tree.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { PACKED_HEADER_BYTES, type PackedValue } from './collection.ts';
+import { hashOfBytes } from './name-hash.ts';
+import {
+  bufferWith,
+  lengthAt,
+  lengthBytes,
+  type Owner,
+  SEQUENCE_BYTES_MAX,
+  SEQUENCE_ELEMENTS_MAX,
+  type WorkingBuffer,
+  writeLength,
+} from './working-buffer.ts';
+import type { ReplyWriter } from '../reply.ts';
 
-/** A collection is packed if it has at most this many elements, and this many bytes of names and values. */
-const ELEMENTS_MAX = 128;
-const CHARACTERS_MAX = 4096;
 /**
- * A growing collection stays packed up to these higher limits, so that one whose size alternates around the
- * limits above is not converted by every command.
+ * A collection is packed if it has at most this many elements, and this many bytes of names and values. A
+ * growing one stays packed up to the capacity of a working buffer, so that one whose size alternates around
+ * these limits is not converted by every command.
  */
-export const KEPT_ELEMENTS_MAX = 160;
-export const KEPT_BYTES_MAX = 6144;
-const LONG_LENGTH = 0x80;
+const ELEMENTS_MAX = 512;
+export const CHARACTERS_MAX: number = 20 * 1024;
+/** The limits before `FORMAT_OF.packingByTotalSize`. */
+export const FORMAT_8_LIMITS = { elements: 128, characters: 4096 } as const;
+/** The two lengths of an element take at most this much. */
+const LENGTHS_BYTES_MAX = 6;
 /** From this length on, a substring keeps the whole original string in memory in V8. */
 const SLICED_MIN = 13;
 
@@ -37,16 +44,18 @@ export interface ElementCodec<E> {
   readonly kind: number;
   /** The bytes that an element counts besides its characters. */
   readonly overheadBytes: number;
-  /** Null if elements have only a name. A value is shorter than 128 bytes. */
+  /** At most {@link CHARACTERS_MAX}. */
+  readonly charactersMax: number;
+  /** Null if elements have only a name. */
   readonly value: {
     lengthOf(element: E): number;
     write(element: E, bytes: Buffer, at: number, length: number): void;
   } | null;
   nameOf(element: E): string;
-  /** `at` and `length`: the position of the value in `bytes`. */
+  /** `at` and `length`: the position of the value in `bytes`, or of the name if there is no value. */
   read(name: string, bytes: Buffer, at: number, length: number): E;
-  /** Replaces `read` for an element that is only a name and needs no string. */
-  readonly parse?: (bytes: Buffer, from: number, to: number) => E;
+  /** Whether `read` needs no string of the name. */
+  readonly parsesName?: true;
   /** For collections that are sorted: see the constructor of {@link Tree}. */
   readonly compare?: (a: E, b: E) => number;
   readonly keyOf?: (element: E) => number;
@@ -55,38 +64,24 @@ export interface ElementCodec<E> {
 /** Elements by position or in order, packed or as objects. */
 export type Sequence<E> = PackedSequence<E> | Tree<E>;
 
-const work = Buffer.allocUnsafeSlow(KEPT_BYTES_MAX);
-/** The sequence in the working buffer. */
-let loaded: { readonly elements: string } | null = null;
-/** The offsets of its elements, which are valid up to and including the index `known`. */
-const offsets = new Uint16Array(KEPT_ELEMENTS_MAX + 1);
-let known = 0;
-
-function lengthAt(at: number): number {
-  const first = work[at] as number;
-  return first < LONG_LENGTH ? first : ((first - LONG_LENGTH) << 8) | (work[at + 1] as number);
-}
-
-function lengthBytes(length: number): number {
-  return length < LONG_LENGTH ? 1 : 2;
-}
-
 /** Has the methods of {@link Tree}. Call {@link fits} before adding or replacing an element. */
-export class PackedSequence<E> {
+export class PackedSequence<E> implements Owner {
   readonly #codec: ElementCodec<E>;
-  /** Null while the working buffer has changes that are not copied out yet. */
+  /** Null while only the working buffer has the bytes. */
   #elements: string | null;
-  #length: number;
+  #buffer: WorkingBuffer | null;
   #size: number;
 
   constructor(codec: ElementCodec<E>, from?: Pick<PackedValue, 'elements' | 'size'>) {
+    const elements = from?.elements ?? '';
     this.#codec = codec;
-    this.#elements = from?.elements ?? '';
-    this.#length = this.#elements.length;
     this.#size = from?.size ?? 0;
+    this.#elements = typeof elements === 'string' ? elements : null;
+    this.#buffer =
+      typeof elements === 'string' ? null : elements.assign(this, this.#size, codec.value !== null);
   }
 
-  /** Packs the elements of a collection for which {@link isPackable} is true. */
+  /** The elements must fit. */
   static of<E>(codec: ElementCodec<E>, elements: readonly E[]): PackedSequence<E> {
     const sequence = new PackedSequence(codec);
     for (const element of elements) sequence.push(element);
@@ -98,18 +93,29 @@ export class PackedSequence<E> {
   }
 
   get elements(): string {
-    return (this.#elements ??= work.latin1Slice(0, this.#length));
+    if (this.#elements !== null) return this.#elements;
+    invariant(this.#buffer !== null, 'a collection that borrowed its cell was used after its command');
+    return (this.#elements = this.#buffer.toString());
   }
 
-  /** `characters`: the collection's count of them, which is stored with the elements. */
-  toValue(characters: number): PackedValue {
-    return { kind: this.#codec.kind, size: this.#size, characters, elements: this.elements };
+  leave(isNeeded: boolean): void {
+    if (isNeeded) void this.elements;
+    this.#buffer = null;
+  }
+
+  toValue(characters: number, isLarge = false): PackedValue {
+    const elements = this.#elements ?? this.#load();
+    return { kind: this.#codec.kind, isLarge, size: this.#size, characters, elements };
   }
 
   toTree(): Tree<E> {
     const tree = new Tree<E>(this.#codec.compare, this.#codec.keyOf);
     this.visit(0, this.#size, (element) => tree.push(element));
     return tree;
+  }
+
+  toSorted(compare: (a: E, b: E) => number): PackedSequence<E> {
+    return this.#size < 2 ? this : PackedSequence.of(this.#codec, this.slice().sort(compare));
   }
 
   fork(): PackedSequence<E> {
@@ -119,14 +125,22 @@ export class PackedSequence<E> {
   /** Whether the element can be added. */
   fits(element: E): boolean {
     const codec = this.#codec;
-    const bytes = 3 + codec.nameOf(element).length + (codec.value?.lengthOf(element) ?? 0);
-    return this.#size < KEPT_ELEMENTS_MAX && this.#length + bytes <= KEPT_BYTES_MAX;
+    return this.#hasRoom(
+      LENGTHS_BYTES_MAX + codec.nameOf(element).length + (codec.value?.lengthOf(element) ?? 0),
+    );
+  }
+
+  #hasRoom(bytes: number): boolean {
+    const length = this.#buffer?.length ?? this.elements.length;
+    const lengthMax = (this.#codec.charactersMax * SEQUENCE_BYTES_MAX) / CHARACTERS_MAX;
+    return this.#size < SEQUENCE_ELEMENTS_MAX && length + bytes <= lengthMax;
   }
 
   // --- By position -----------------------------------------------------------------------------------------
 
-  at(index: number): E | undefined {
-    return index >= 0 && index < this.#size ? this.#read(this.#offsetOf(index)) : undefined;
+  /** `name`: the element's name, if the caller knows it. */
+  at(index: number, name?: string): E | undefined {
+    return index >= 0 && index < this.#size ? this.#read(index, name) : undefined;
   }
 
   insertAt(index: number, element: E): void {
@@ -142,51 +156,25 @@ export class PackedSequence<E> {
   }
 
   deleteAt(index: number): E {
-    const element = this.#read(this.#offsetOf(index));
+    const element = this.#read(index);
     this.deleteRange(index, index + 1);
     return element;
   }
 
   deleteRange(from: number, to: number): void {
-    if (from >= to) return;
-    this.#resize(from, to, 0);
-    this.#size -= to - from;
+    if (from < to) this.#resize(from, to, 0);
   }
 
   visit(from: number, to: number, visit: (element: E) => boolean | void): void {
     const end = Math.min(to, this.#size);
-    if (from >= end) return;
-    const { value, parse } = this.#codec;
-    if (from <= 0 && value === null && parse === undefined && this.#elements !== null)
-      return this.#visitNames(this.#elements, end, visit);
-    for (let index = Math.max(0, from), at = this.#offsetOf(index); index < end; index++) {
-      // `visit` may have used another sequence.
-      this.#load();
-      const element = this.#read(at);
-      at = this.#after(at);
-      if (visit(element) === false) return;
-    }
-  }
-
-  /** Reads short names from the string, so that `visit` can keep another sequence in the working buffer. */
-  #visitNames(elements: string, count: number, visit: (element: E) => boolean | void): void {
-    const codec = this.#codec;
-    for (let index = 0, at = 0; index < count; index++) {
-      const length = elements.charCodeAt(at);
-      let element: E;
-      if (length < SLICED_MIN) element = codec.read(elements.slice(at + 1, (at += 1 + length)), work, 0, 0);
-      else {
-        this.#load();
-        element = this.#read(at);
-        at = this.#after(at);
-      }
-      if (visit(element) === false) return;
-    }
+    // Short names are read faster from a string.
+    if (2 * (end - from) > this.#size) void this.elements;
+    for (let index = Math.max(0, from); index < end; index++) if (visit(this.#read(index)) === false) return;
   }
 
   visitBackwards(from: number, to: number, visit: (element: E) => boolean | void): void {
     for (let index = Math.min(to, this.#size) - 1; index >= Math.max(0, from); index--)
-      if (visit(this.#read(this.#offsetOf(index))) === false) return;
+      if (visit(this.#read(index)) === false) return;
   }
 
   slice(from = 0, to: number = this.#size): E[] {
@@ -195,49 +183,52 @@ export class PackedSequence<E> {
     return elements;
   }
 
-  // --- By name and by order --------------------------------------------------------------------------------
-
-  /** Returns the index of the first element with this name, or -1. Decodes nothing. */
-  indexOf(name: string): number {
-    this.#load();
-    const { length } = name;
-    const size = this.#size;
-    const bytes = work;
-    const starts = offsets;
-    const hasValues = this.#codec.value !== null;
-    // Compares from the end, because names often share a prefix.
-    const last = length === 0 ? 0 : name.charCodeAt(length - 1);
-    for (let index = 0, at = 0; index < size; index++) {
-      let own = bytes[at++] as number;
-      if (own >= LONG_LENGTH) own = ((own - LONG_LENGTH) << 8) | (bytes[at++] as number);
-      if (own === length && bytes[at + length - 1] === last) {
-        let left = length - 2;
-        while (left >= 0 && bytes[at + left] === name.charCodeAt(left)) left--;
-        if (left < 0) {
-          known = Math.max(known, index);
-          return index;
-        }
-      }
-      at += own;
-      if (hasValues) at += 1 + (bytes[at] as number);
-      starts[index + 1] = at;
+  /** Writes all names and values as bulk strings. They share one copy of the sequence. */
+  reply(reply: ReplyWriter): void {
+    const { elements } = this;
+    const { bytes, start } = this.#load();
+    for (let at = 0; at < elements.length; ) {
+      const length = lengthAt(bytes, start + at);
+      at += lengthBytes(length) + length;
+      reply.bulk(elements.slice(at - length, at));
     }
-    known = size;
-    return -1;
   }
 
-  /** Like `Tree.countBefore`, for elements that are ordered by their values. `reached` gets empty names. */
-  countByValue(reached: (element: E) => boolean): number {
+  // --- By name and by order --------------------------------------------------------------------------------
+
+  /** Returns the index of the element with this name, or -1. Names must be distinct. Decodes nothing. */
+  indexOf(name: string): number {
+    return this.#load().indexOf(name);
+  }
+
+  find(name: string): E | undefined {
+    return this.at(this.indexOf(name), name);
+  }
+
+  /** Returns the `hashOf` of an element's name. */
+  hashAt(index: number): number {
+    return this.#load().hashAt(index);
+  }
+
+  /** Returns the first index for which `reached` is true. It must be true for all later ones, too. */
+  bisect(reached: (index: number) => boolean, firstProbe: number = this.#size - 1): number {
     let low = 0;
-    // Probes the first element first, because ranges often start there, and it needs no scan for its offset.
-    for (let high = this.#size, probe = 0; low < high; probe = (low + high) >>> 1) {
-      const at = this.#offsetOf(probe);
-      const length = lengthAt(at);
-      const end = at + lengthBytes(length) + length;
-      if (reached(this.#codec.read('', work, end + 1, work[end] as number))) high = probe;
+    // By default it probes the last element first, because elements often arrive in order.
+    for (let high = this.#size, probe = firstProbe; low < high; probe = (low + high) >>> 1) {
+      if (reached(probe)) high = probe;
       else low = probe + 1;
     }
     return low;
+  }
+
+  countBefore(reached: (element: E) => boolean): number {
+    return this.bisect((index) => reached(this.#read(index)), 0);
+  }
+
+  /** Like `countBefore`, for elements that are ordered by their values. `reached` gets empty names. */
+  countByValue(reached: (element: E) => boolean): number {
+    // Ranges often start at the first element, which needs no scan for its position.
+    return this.bisect((index) => reached(this.#read(index, '')), 0);
   }
 
   /** The position of an element that the sequence has. */
@@ -246,19 +237,18 @@ export class PackedSequence<E> {
   }
 
   get(probe: E): E | undefined {
-    return this.at(this.rank(probe));
+    return this.find(this.#codec.nameOf(probe));
   }
 
   /** Inserts a new element in order. */
   put(element: E): void {
-    const compare = this.#codec.compare as (a: E, b: E) => number;
-    let low = 0;
-    // Probes the last element first, because elements often arrive in order.
-    for (let high = this.#size, probe = high - 1; low < high; probe = (low + high) >>> 1) {
-      if (compare(this.#read(this.#offsetOf(probe)), element) > 0) high = probe;
-      else low = probe + 1;
-    }
-    this.insertAt(low, element);
+    const { compare, keyOf } = this.#codec as Required<ElementCodec<E>>;
+    const key = keyOf(element);
+    const isAfter = (index: number): boolean => {
+      const other = keyOf(this.#read(index, ''));
+      return other > key || (other === key && compare(this.#read(index), element) > 0);
+    };
+    this.insertAt(this.bisect(isAfter), element);
   }
 
   delete(probe: E): E | undefined {
@@ -266,44 +256,73 @@ export class PackedSequence<E> {
     return index === -1 ? undefined : this.deleteAt(index);
   }
 
+  // --- Snapshots -------------------------------------------------------------------------------------------
+
+  /**
+   * Like `Collection.encode`. Writes the strings of each element as `ByteWriter.string` would, then `suffix`.
+   */
+  encode(cursor: number, writer: ByteWriter, bytesMax: number, suffix = ''): number | null {
+    const buffer = this.#load();
+    for (let next = cursor; next < this.#size; next++) {
+      if (next > cursor && writer.length >= bytesMax) return next;
+      const from = buffer.positionOf(next);
+      writer.range(buffer.bytes, from, buffer.positionOf(next + 1) - from);
+      writer.characters(suffix);
+    }
+    return null;
+  }
+
+  /**
+   * Appends the name and value that {@link encode} has written to `[from, to)`. Returns false instead if they
+   * do not fit, if the name may be there already, or if it breaks the order of a sequence that
+   * `isOrderedByHash`.
+   */
+  pushEncoded(
+    source: Buffer,
+    from: number,
+    nameLength: number,
+    valueLength: number,
+    to: number,
+    isOrderedByHash: boolean,
+  ): boolean {
+    const nameEnd = from + lengthBytes(nameLength) + nameLength;
+    const hasShortestLengths = to === nameEnd + lengthBytes(valueLength) + valueLength;
+    if (!hasShortestLengths || !this.#hasRoom(to - from)) return false;
+    const size = this.#size;
+    const hash = hashOfBytes(source, nameEnd - nameLength, nameEnd);
+    if (isOrderedByHash ? size > 0 && this.hashAt(size - 1) >= hash : this.#load().indexOfHash(hash) !== -1)
+      return false;
+    const at = this.#resize(size, size, to - from);
+    const buffer = this.#load();
+    copyBytes(source, from, to - from, buffer.bytes, at);
+    buffer.written(size, hash);
+    return true;
+  }
+
   // --- The working buffer ----------------------------------------------------------------------------------
 
-  #load(): void {
-    if (loaded === this) return;
-    // Makes the previous sequence copy its changes out.
-    void loaded?.elements;
-    writeLatin1(work, 0, this.elements);
-    // oxlint-disable-next-line typescript/no-this-alias -- records the owner of the working buffer
-    loaded = this;
-    known = 0;
+  /** The result is valid until another sequence is used. */
+  #load(): WorkingBuffer {
+    return (this.#buffer ??= bufferWith(this.elements).assign(this, this.#size, this.#codec.value !== null));
   }
 
-  /** Loads the sequence, and returns the offset of an element, or of the end. */
-  #offsetOf(index: number): number {
-    this.#load();
-    if (index === this.#size) return this.#length;
-    for (; known < index; known++) offsets[known + 1] = this.#after(offsets[known] as number);
-    return offsets[index] as number;
-  }
-
-  /** Returns the offset that follows the element at the offset `at`. */
-  #after(at: number): number {
-    const length = lengthAt(at);
-    const end = at + lengthBytes(length) + length;
-    return this.#codec.value === null ? end : end + 1 + (work[end] as number);
-  }
-
-  #read(at: number): E {
+  #read(index: number, knownName?: string): E {
     const codec = this.#codec;
-    const length = lengthAt(at);
+    const buffer = this.#load();
+    const { bytes, start } = buffer;
+    const at = buffer.positionOf(index);
+    const length = lengthAt(bytes, at);
     const from = at + lengthBytes(length);
     const to = from + length;
-    if (codec.parse !== undefined) return codec.parse(work, from, to);
-    const name =
-      length < SLICED_MIN && this.#elements !== null
-        ? this.#elements.slice(from, to)
-        : argumentAt(work, from, to);
-    return codec.read(name, work, to + 1, codec.value === null ? 0 : (work[to] as number));
+    let name = knownName ?? '';
+    if (knownName === undefined && codec.parsesName !== true)
+      name =
+        length < SLICED_MIN && this.#elements !== null
+          ? this.#elements.slice(from - start, to - start)
+          : argumentAt(bytes, from, to);
+    if (codec.value === null) return codec.read(name, bytes, from, length);
+    const valueLength = lengthAt(bytes, to);
+    return codec.read(name, bytes, to + lengthBytes(valueLength), valueLength);
   }
 
   /** Replaces the elements from `from` to before `to` with one element. */
@@ -312,42 +331,48 @@ export class PackedSequence<E> {
     const name = this.#codec.nameOf(element);
     const { length } = name;
     const valueLength = value?.lengthOf(element) ?? 0;
-    let at = this.#resize(from, to, lengthBytes(length) + length + (value === null ? 0 : 1 + valueLength));
-    this.#size += 1 - (to - from);
-    if (length >= LONG_LENGTH) work[at++] = LONG_LENGTH + (length >>> 8);
-    work[at++] = length & 0xff;
-    writeLatin1(work, at, name);
-    if (value === null) return;
-    work[at + length] = valueLength;
-    value.write(element, work, at + length + 1, valueLength);
+    const valueBytes = value === null ? 0 : lengthBytes(valueLength) + valueLength;
+    const gap = this.#resize(from, to, lengthBytes(length) + length + valueBytes);
+    const buffer = this.#load();
+    const { bytes } = buffer;
+    const at = writeLength(bytes, gap, length);
+    writeLatin1(bytes, at, name);
+    value?.write(element, bytes, writeLength(bytes, at + length, valueLength), valueLength);
+    buffer.written(from);
   }
 
-  /** Replaces the elements from `from` to before `to` with a gap of `bytes`. Returns its offset. */
+  /** See {@link WorkingBuffer.resize}. */
   #resize(from: number, to: number, bytes: number): number {
-    const start = this.#offsetOf(from);
-    const end = this.#offsetOf(to);
-    if (end < this.#length && start + bytes !== end) work.copyWithin(start + bytes, end, this.#length);
-    this.#length += start + bytes - end;
+    let buffer = this.#load();
+    if (buffer.length + bytes - (buffer.positionOf(to) - buffer.positionOf(from)) > buffer.capacity)
+      buffer = this.#buffer = buffer.enlarged();
     this.#elements = null;
-    known = Math.min(known, from);
-    return start;
+    this.#size += (bytes === 0 ? 0 : 1) - (to - from);
+    return buffer.resize(from, to, bytes);
   }
 }
 
 /** Whether a collection of this size is always packed between commands. */
-export function isPackable(size: number, characters: number): boolean {
-  return size <= ELEMENTS_MAX && characters <= CHARACTERS_MAX;
+export function isPackable<E>({ charactersMax }: ElementCodec<E>, size: number, characters: number): boolean {
+  return size <= ELEMENTS_MAX && characters <= charactersMax;
+}
+
+/** Computes `Collection.packedSince`. */
+export function firstPackingFormat(size: number, characters: number, isLarge = false): number {
+  return isLarge || size > FORMAT_8_LIMITS.elements || characters > FORMAT_8_LIMITS.characters
+    ? FORMAT_OF.packingByTotalSize
+    : FORMAT_OF.packedSizes;
 }
 
 /** Computes `Collection.savedBytes`. `bytes`: the size of the collection as objects. */
 export function savedByPacking<E>(
-  { overheadBytes }: ElementCodec<E>,
+  codec: ElementCodec<E>,
   size: number,
   characters: number,
   bytes: number,
 ): number {
-  if (!isPackable(size, characters)) return 0;
-  return Math.max(0, bytes - (PACKED_HEADER_BYTES + size * overheadBytes + characters));
+  if (!isPackable(codec, size, characters)) return 0;
+  return Math.max(0, bytes - (PACKED_HEADER_BYTES + size * codec.overheadBytes + characters));
 }
 
 /** Returns the sequence, or its elements as objects if `element` would not fit. */
@@ -361,6 +386,6 @@ export function packedIfSmall<E>(
   codec: ElementCodec<E>,
   characters: number,
 ): Sequence<E> {
-  if (sequence instanceof PackedSequence || !isPackable(sequence.size, characters)) return sequence;
+  if (sequence instanceof PackedSequence || !isPackable(codec, sequence.size, characters)) return sequence;
   return PackedSequence.of(codec, sequence.slice());
 }

@@ -38,6 +38,9 @@ export function nameOf(collection: Collection): string {
   return collection instanceof CompressedString ? PACKED : collection.type;
 }
 
+/** The type of each of {@link PACKED_KIND}. */
+export const PACKED_TYPES: readonly CollectionType[] = ['list', 'hash', 'set', 'set', 'zset', 'ReJSON-RL'];
+
 /** Returns a collection that works on the packed form, without decoding it. */
 export function collectionOf(packed: PackedValue): Collection {
   switch (packed.kind) {

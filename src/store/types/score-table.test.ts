@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Random } from '../base/random.ts';
 import { Tree } from '../base/tree.ts';
-import { hashOf } from './member-table.ts';
+import { hashOf } from './name-hash.ts';
 import { type Member, type Scored, ScoreTable } from './score-table.ts';
 import { inOrder } from './sorted-set.ts';
 

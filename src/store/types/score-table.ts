@@ -11,7 +11,8 @@
  * set that shrinks releases its memory. Row numbers differ between nodes, and must not affect any result.
  */
 import { MemberRows, NO_ROW } from './member-rows.ts';
-import { hashOf, scanByHash } from './member-table.ts';
+import { scanByHash } from './member-table.ts';
+import { hashOf } from './name-hash.ts';
 import { rowOf, RowTree, tagOf } from './row-tree.ts';
 
 /** Moving a row costs twice as much as deleting it, so a queue whose length varies should not have to. */

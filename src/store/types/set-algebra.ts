@@ -1,7 +1,11 @@
 /** Intersections, unions and differences of sets. */
 import type { Named } from './member-table.ts';
-import { KEPT_ELEMENTS_MAX } from './packed-sequence.ts';
 import { INTSET_MEMBERS_MAX, MemberSet } from './set.ts';
+
+/**
+ * A difference adds its members in batches of this size. The order of its charges is part of the log format.
+ */
+const BATCH_SIZE = 160;
 
 /**
  * Calls `visit` for each member that is in all `sets`, until it returns false. `sets` must not be empty.
@@ -35,15 +39,13 @@ export function differenceOf(first: MemberSet, others: readonly MemberSet[]): Me
   }
   const difference = new MemberSet();
   const largestFirst = others.toSorted((a, b) => b.size - a.size);
-  const finders = MemberSet.finders(largestFirst, first.size);
-  // Adds members in batches, because alternating between two packed sets copies each of them every time.
   const batch: string[] = [];
   const addBatch = (): void => {
     for (const name of batch.splice(0)) difference.add(name);
   };
   first.visit((name) => {
-    for (const has of finders) if (has(name)) return;
-    if (batch.push(name) === KEPT_ELEMENTS_MAX) addBatch();
+    for (const other of largestFirst) if (other.has(name)) return;
+    if (batch.push(name) === BATCH_SIZE) addBatch();
   });
   addBatch();
   return difference;

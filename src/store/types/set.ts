@@ -1,7 +1,7 @@
 /**
  * Sets. A small set of integers is kept in ascending order, as Redis lists it. All other sets use a {@link
  * MemberTable}. A set that has ever had a non-integer member stays a table until it is emptied. Both
- * kinds are packed while they are small.
+ * kinds are packed while they fit.
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import {
@@ -12,9 +12,13 @@ import {
   type PackedValue,
 } from './collection.ts';
 import { type Integer, integerText, parseInteger } from '../base/integer.ts';
-import { hashOf, MemberTable, type Named } from './member-table.ts';
+import { MemberTable, type Named } from './member-table.ts';
+import { hashOf } from './name-hash.ts';
 import {
+  CHARACTERS_MAX,
   type ElementCodec,
+  firstPackingFormat,
+  FORMAT_8_LIMITS,
   isPackable,
   packedIfSmall,
   PackedSequence,
@@ -24,18 +28,14 @@ import {
 } from './packed-sequence.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { APPEND_STEPS, COPIED_PER_STEP, searchSteps, VISIT_STEPS } from '../base/steps.ts';
+import type { ReplyWriter } from '../reply.ts';
+import { INTEGERS, packedIntegerBytes } from './packed-integers.ts';
 
 /** Larger sets of integers are hash tables in Redis, and tables here. */
 export const INTSET_MEMBERS_MAX = 512;
-/** Larger tables are ordered by hash, because a linear search would be slower than a tree lookup. */
+/** Larger tables are ordered by hash. */
 const SMALL_MEMBERS_MAX = 128;
 const INTEGER_BYTES = 8;
-/** A number holds every integer with this many digits. */
-const EXACT_DIGITS_MAX = 15;
-/** From this many lookups on, decoding all packed integers once is faster than searching their text. */
-const DECODED_LOOKUPS_MIN = 8;
-/** Bounds the memory of decoded integers, which is not charged. */
-const DECODED_SETS_MAX = 16;
 /**
  * When at least this fraction of the members is removed, the set is rebuilt from the rest instead of deleting
  * them one by one.
@@ -48,20 +48,10 @@ const ENCODING = { integers: 0, small: 1, large: 2 } as const;
 const NAMES: ElementCodec<Named> = {
   kind: PACKED_KIND.set,
   overheadBytes: 1,
+  charactersMax: CHARACTERS_MAX,
   value: null,
   nameOf: ({ name }) => name,
   read: memberOf,
-};
-
-const INTEGERS: ElementCodec<Integer> = {
-  kind: PACKED_KIND.integers,
-  overheadBytes: 1,
-  value: null,
-  nameOf: integerText,
-  read: (name) => parseInteger(name) as Integer,
-  parse: integerAt,
-  compare: (a, b) => (a < b ? -1 : a > b ? 1 : 0),
-  keyOf: Number,
 };
 
 /** The table of every set of integers. Never changed. */
@@ -71,35 +61,8 @@ function memberOf(name: string): Named {
   return { name, hash: hashOf(name) };
 }
 
-/** Parses the text of an integer that is known to be valid. */
-function integerAt(bytes: Buffer, from: number, to: number): Integer {
-  if (to - from > EXACT_DIGITS_MAX) return parseInteger(bytes.latin1Slice(from, to)) as Integer;
-  const isNegative = bytes[from] === 0x2d;
-  let value = 0;
-  for (let at = isNegative ? from + 1 : from; at < to; at++)
-    value = 10 * value + (bytes[at] as number) - 0x30;
-  return isNegative ? -value : value;
-}
-
-function isAmong(ascending: readonly Integer[], integer: Integer): boolean {
-  let low = 0;
-  for (let high = ascending.length; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if ((ascending[middle] as Integer) < integer) low = middle + 1;
-    else high = middle;
-  }
-  return low < ascending.length && ascending[low] === integer;
-}
-
-/** `name`: the integer as text. */
-function hasInteger(integers: Sequence<Integer>, integer: Integer, name: string): boolean {
-  return integers instanceof PackedSequence
-    ? integers.indexOf(name) !== -1
-    : integers.get(integer) !== undefined;
-}
-
 function newTable(packed?: PackedValue): MemberTable<Named> {
-  return new MemberTable(new PackedSequence(NAMES, packed));
+  return new MemberTable(new PackedSequence(NAMES, packed), packed?.isLarge);
 }
 
 export class MemberSet implements Collection {
@@ -136,14 +99,20 @@ export class MemberSet implements Collection {
   }
 
   get savedBytes(): number {
-    return this.#table.large ? 0 : savedByPacking(NAMES, this.size, this.#characters, this.bytes);
+    if (this.#integers !== null && this.size > FORMAT_8_LIMITS.elements)
+      return Math.max(0, this.bytes - packedIntegerBytes(this.#integers));
+    return savedByPacking(NAMES, this.size, this.#characters, this.bytes);
+  }
+
+  get packedSince(): number {
+    return firstPackingFormat(this.size, this.#characters, this.#table.large);
   }
 
   pack(): PackedValue | null {
     const characters = this.#characters;
     if (this.#integers === null) {
-      if (isPackable(this.size, characters)) this.#table.pack(NAMES);
-      return this.#table.packed?.toValue(characters) ?? null;
+      if (isPackable(NAMES, this.size, characters)) this.#table.pack(NAMES);
+      return this.#table.packed?.toValue(characters, this.#table.large) ?? null;
     }
     this.#integers = packedIfSmall(this.#integers, INTEGERS, characters);
     return this.#integers instanceof PackedSequence ? this.#integers.toValue(characters) : null;
@@ -163,22 +132,7 @@ export class MemberSet implements Collection {
     meter.work(searchSteps(this.size, name));
     if (this.#integers === null) return this.#table.has(name);
     const integer = parseInteger(name);
-    return integer !== undefined && hasInteger(this.#integers, integer, name);
-  }
-
-  /** Returns a function like `has` for each set, for up to `count` lookups while none of them changes. */
-  static finders(sets: readonly MemberSet[], count: number): ((name: string) => boolean)[] {
-    return sets.map((set, at) => {
-      const integers = set.#integers;
-      if (!(integers instanceof PackedSequence) || count < DECODED_LOOKUPS_MIN || at >= DECODED_SETS_MAX)
-        return (name) => set.has(name);
-      const decoded = integers.slice();
-      return (name) => {
-        meter.work(searchSteps(decoded.length, name));
-        const integer = parseInteger(name);
-        return integer !== undefined && isAmong(decoded, integer);
-      };
-    });
+    return integer !== undefined && this.#integers.get(integer) !== undefined;
   }
 
   /** Returns false if the member was there already. */
@@ -189,7 +143,7 @@ export class MemberSet implements Collection {
       if (integer !== undefined) {
         // Integers often arrive in order, and then need no search.
         const last = this.#integers.at(this.#integers.size - 1);
-        if (last !== undefined && last >= integer && hasInteger(this.#integers, integer, name)) return false;
+        if (last !== undefined && last >= integer && this.#integers.get(integer) !== undefined) return false;
         this.#integers = withSpaceFor(this.#integers, integer);
         this.#integers.put(integer);
         this.#characters += name.length;
@@ -253,8 +207,14 @@ export class MemberSet implements Collection {
       this.#table.visit(({ name }) => visit(name), from);
       return;
     }
-    // Decoded first, because `visit` may need the working buffer of packed sequences.
-    for (const integer of this.#integers.slice(from)) if (visit(integerText(integer)) === false) return;
+    this.#integers.visit(from, this.size, (integer) => visit(integerText(integer)));
+  }
+
+  /** Writes all members. */
+  reply(reply: ReplyWriter): void {
+    const { packed } = this.#table;
+    if (packed === null) this.visit((name) => reply.bulk(name));
+    else packed.reply(reply);
   }
 
   /** One step of a scan, see {@link MemberTable.scan}. Visits a set of integers in one step. */
@@ -266,13 +226,10 @@ export class MemberSet implements Collection {
 
   /** Calls `visit` for each member that all `others` have too, until it returns false. */
   visitCommon(others: readonly MemberSet[], visit: (member: Named) => boolean | void): void {
-    const finders = MemberSet.finders(others, this.size);
     const visitIfCommon = (member: Named): boolean | void => {
       meter.work(VISIT_STEPS);
-      for (let at = 0; at < others.length; at++) {
-        const other = others[at] as MemberSet;
-        if (!(other.#integers === null ? other.#hasNameOf(member) : finders[at]?.(member.name))) return true;
-      }
+      for (const other of others)
+        if (!(other.#integers === null ? other.#hasNameOf(member) : other.has(member.name))) return true;
       return visit(member);
     };
     if (this.#integers === null) this.#table.visit(visitIfCommon);
@@ -313,6 +270,8 @@ export class MemberSet implements Collection {
   encode(cursor: number, writer: ByteWriter, bytesMax: number): number | null {
     const kept = this.#table.large ? ENCODING.large : ENCODING.small;
     if (cursor === 0) writer.byte(this.#integers === null ? kept : ENCODING.integers);
+    const { packed } = this.#table;
+    if (packed !== null) return packed.encode(cursor, writer, bytesMax);
     let next = cursor;
     this.visit((name) => {
       writer.string(name);

@@ -4,7 +4,7 @@
  *
  * The members are packed while they fit, and otherwise in a {@link ScoreTable}. Independently of that, a set
  * is *small* or *large*, like Redis's listpack and skip list, which some results and charges depend on. A
- * large set is never packed, and stays large until it is deleted.
+ * large set stays large until it is deleted.
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { compareNames } from '../base/compare.ts';
@@ -15,12 +15,20 @@ import {
   PACKED_KIND,
   type PackedValue,
 } from './collection.ts';
-import { type ElementCodec, isPackable, PackedSequence, savedByPacking } from './packed-sequence.ts';
+import {
+  CHARACTERS_MAX,
+  type ElementCodec,
+  firstPackingFormat,
+  isPackable,
+  PackedSequence,
+  savedByPacking,
+} from './packed-sequence.ts';
 import { FANOUT } from '../base/tree.ts';
 import { NO_ROW } from './member-rows.ts';
 import { type Member, type Scored, ScoreTable } from './score-table.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { APPEND_STEPS, searchSteps, sortSteps, sortWithProgress } from '../base/steps.ts';
+import { scanPacked } from './member-table.ts';
 
 /** Limits of a small set: number of members, and length of each. */
 export const SMALL_MEMBERS_MAX = 128;
@@ -85,12 +93,13 @@ const DOUBLE_BYTES = 8;
 
 /** A packed score that is an integer from 0 to 2^31 - 1 takes only the bytes that it needs. */
 function scoreBytes({ score }: Member): number {
-  return score >= 0 && score === (score | 0) ? (39 - Math.clz32(score | 1)) >>> 3 : DOUBLE_BYTES;
+  return score >= 0 && Object.is(score, score | 0) ? (39 - Math.clz32(score | 1)) >>> 3 : DOUBLE_BYTES;
 }
 
 const CODEC: ElementCodec<Scored> = {
   kind: PACKED_KIND.zset,
   overheadBytes: 2 + DOUBLE_BYTES,
+  charactersMax: CHARACTERS_MAX,
   value: {
     lengthOf: scoreBytes,
     write({ score }, bytes, at, length) {
@@ -104,19 +113,21 @@ const CODEC: ElementCodec<Scored> = {
     return { name, score, row: NO_ROW };
   },
   compare: inOrder,
+  keyOf: ({ score }) => score,
 };
 
 export class SortedSet implements Collection {
   readonly type = 'zset';
   readonly expiring = null;
   #order: PackedSequence<Scored> | ScoreTable;
-  #isLarge = false;
+  #isLarge: boolean;
   /** Total length of all members. */
   #characters: number;
   #keepsLayout = false;
 
   constructor(packed?: PackedValue) {
     this.#order = new PackedSequence(CODEC, packed);
+    this.#isLarge = packed?.isLarge ?? false;
     this.#characters = packed?.characters ?? 0;
   }
 
@@ -131,7 +142,7 @@ export class SortedSet implements Collection {
       meter.work(2 * name.length);
       set.#characters += name.length;
     }
-    if (set.#isLarge) set.#unpack();
+    if (!isPackable(CODEC, members.length, set.#characters)) set.#unpack();
     for (const { name, score } of sortWithProgress(members.slice(), inOrder)) set.#put(name, score);
     return set;
   }
@@ -154,16 +165,20 @@ export class SortedSet implements Collection {
   }
 
   get savedBytes(): number {
-    return this.#isLarge ? 0 : savedByPacking(CODEC, this.size, this.#characters, this.bytes);
+    return savedByPacking(CODEC, this.size, this.#characters, this.bytes);
+  }
+
+  get packedSince(): number {
+    return firstPackingFormat(this.size, this.#characters, this.#isLarge);
   }
 
   pack(): PackedValue | null {
-    if (this.#isLarge) return null;
     if (this.#order instanceof ScoreTable) {
-      if ((this.#keepsLayout && !this.#order.isFlat) || !isPackable(this.size, this.#characters)) return null;
+      if ((this.#keepsLayout && !this.#order.isFlat) || !isPackable(CODEC, this.size, this.#characters))
+        return null;
       this.#order = PackedSequence.of(CODEC, this.#order.slice());
     }
-    return this.#order.toValue(this.#characters);
+    return this.#order.toValue(this.#characters, this.#isLarge);
   }
 
   /**
@@ -188,7 +203,7 @@ export class SortedSet implements Collection {
   get(name: string): Scored | undefined {
     meter.work(searchSteps(this.size, name));
     const order = this.#order;
-    return order instanceof ScoreTable ? order.get(name) : order.at(order.indexOf(name));
+    return order instanceof ScoreTable ? order.get(name) : order.find(name);
   }
 
   /** The member at a rank. The lowest score has rank 0. Undefined if it is out of range. */
@@ -204,7 +219,7 @@ export class SortedSet implements Collection {
   add(name: string, score: number): void {
     meter.work(3 * searchSteps(this.size, name));
     if (!this.#isLarge && (this.size >= SMALL_MEMBERS_MAX || name.length > SMALL_MEMBER_BYTES_MAX))
-      this.#grow();
+      this.#isLarge = true;
     this.#chargeMember();
     if (this.#keepsLayout && this.size >= FANOUT) this.#unpack();
     this.#put(name, score);
@@ -256,7 +271,11 @@ export class SortedSet implements Collection {
 
   /** One step of a scan, see `MemberTable.scan`. Visits a small set in one step. */
   scan(cursor: number, count: number, visit: (element: Scored) => void): number {
-    if (this.#isLarge) return this.#unpack().scan(cursor, count, visit);
+    const order = this.#order;
+    if (this.#isLarge)
+      return order instanceof ScoreTable
+        ? order.scan(cursor, count, visit)
+        : scanPacked(order, cursor, count, visit);
     this.#order.visit(0, this.size, visit);
     return 0;
   }
@@ -287,8 +306,10 @@ export class SortedSet implements Collection {
     if (lowest === undefined || highest === undefined || isEmpty(range)) return EMPTY_RANKS;
     if (!notBelow(highest.name, range.min) || !notAbove(lowest.name, range.max)) return EMPTY_RANKS;
     if (!this.#isLarge) return this.#walkLex(range, backwards, skipped);
+    const hasEqualScores = lowest.score === highest.score;
+    const order = byShape && !hasEqualScores ? this.#asTable() : this.#order;
     const countBefore = (reached: (member: Scored) => boolean): number =>
-      byShape || lowest.score === highest.score ? this.#unpack().countBefore(reached) : this.#bisect(reached);
+      byShape || hasEqualScores ? order.countBefore(reached) : this.#bisect(reached);
     const from = countBefore(({ name }) => notBelow(name, range.min));
     const to = countBefore(({ name }) => !notAbove(name, range.max));
     return backwards ? { from, to: to - skipped } : { from: from + skipped, to };
@@ -343,7 +364,7 @@ export class SortedSet implements Collection {
   decode(reader: ByteReader): void {
     if (this.size === 0) {
       const head = reader.byte('the encoding of a sorted set');
-      if (head === LARGE) this.#grow();
+      if (head === LARGE) this.#isLarge = true;
       else if (head !== SMALL) reader.fail(`corrupt sorted set: unknown encoding ${head}`);
     }
     let last: Member | undefined = this.at(this.size - 1);
@@ -388,14 +409,12 @@ export class SortedSet implements Collection {
     return this.#unpack().add(name, this.#stored(score));
   }
 
-  #unpack(): ScoreTable {
-    if (this.#order instanceof PackedSequence) this.#order = ScoreTable.of(this.#order.slice());
-    return this.#order;
+  #asTable(): ScoreTable {
+    return this.#order instanceof ScoreTable ? this.#order : ScoreTable.of(this.#order.slice());
   }
 
-  #grow(): void {
-    this.#unpack();
-    this.#isLarge = true;
+  #unpack(): ScoreTable {
+    return (this.#order = this.#asTable());
   }
 }
 

@@ -5,6 +5,7 @@ import { Bytes } from './bytes.ts';
 import { CompressedString } from './compressed-string.ts';
 
 export { MAX_STRING_BYTES } from '../base/bytes.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 
 /**
  * The value of a key. Strings are byte strings with one latin1 character per byte, V8's most compact form of
@@ -67,29 +68,13 @@ export function savedBytesOf(value: string | Collection): number {
   return typeof value === 'string' ? 0 : (value.savedBytes ?? 0);
 }
 
-/** Whether the value is a JSON document, whose `savedBytes` apply from a later log format on. */
-export function isDocument(value: string | Collection): boolean {
-  return typeof value !== 'string' && value.type === 'ReJSON-RL';
+/** See `Collection.packedSince`. */
+export function packedSinceOf(value: string | Collection): number {
+  return (typeof value === 'string' ? undefined : value.packedSince) ?? FORMAT_OF.packedSizes;
 }
 
 /** Longer strings are never packed. */
 export const PACKED_STRING_BYTES_MAX = 4096;
-/** No packed collection has larger `bytes`. */
-const PACKED_COLLECTION_BYTES_MAX: number = 20 * 1024;
-/** Memory of the objects through which a command uses a packed collection. */
-const WRAPPER_BYTES = 192;
-
-/**
- * Returns the memory that reading the value takes if it is stored off-heap. Charge this wherever a request
- * holds the values of many keys. It is the same on every node, wherever the value is stored. For JSON
- * documents, see `Keyspace.documentCopyBytes`.
- */
-export function readCopyBytes(value: Value | undefined): number {
-  if (value === undefined) return 0;
-  if (isString(value)) return value.length <= PACKED_STRING_BYTES_MAX ? value.length : 0;
-  if (value.pack === undefined || isDocument(value) || value.bytes > PACKED_COLLECTION_BYTES_MAX) return 0;
-  return WRAPPER_BYTES + value.bytes - savedBytesOf(value);
-}
 
 /** Returns a copy of the current value that later changes to the key do not affect. O(1). */
 export function forkOf(value: Value): Value {
