@@ -12,6 +12,7 @@ import { nodeFlag } from '../memory/node-flags.ts';
 import { allocatorVariables, defaultMemory, heapFlags } from '../memory/process-memory.ts';
 import { CommandError } from '../common/command-error.ts';
 import { signalsHandled } from './process-one.ts';
+import { headroomFor } from '../memory/headroom.ts';
 
 const NO_DEBUGGER = '--disable-sigusr1';
 /** Growing the young generation from V8's default takes 8 % of the CPU time of a start. */
@@ -21,7 +22,8 @@ const INITIAL_SEMI_SPACE = '--min-semi-space-size=4';
  * ones in the old generation, which then fills with 60 MB of garbage.
  */
 const NO_PRETENURING = '--no-allocation-site-pretenuring';
-const HEAP_FLAGS = ['--max-old-space-size', '--max-old-space-size-percentage', '--max-heap-size'];
+const OLD_SPACE = '--max-old-space-size';
+const HEAP_FLAGS = ['--max-old-space-size-percentage', '--max-heap-size', OLD_SPACE];
 
 /** Returns the flag that has set Node's heap size, if any. */
 export function heapFlagGiven(): string | undefined {
@@ -65,10 +67,14 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   // `execve` skips the normal exit, during which Node writes the cache.
   flushCompileCache();
   await signalsHandled();
+  const heapMib = Number(given === undefined ? heap[0].split('=')[1] : nodeFlag(given));
+  const headroom = (given ?? OLD_SPACE) === OLD_SPACE && heapMib > 0 ? headroomFor(heapMib) : null;
+  if (headroom !== null) flags.push(headroom.flag);
   try {
     return process.execve(execPath, [execPath, ...execArgv, ...flags, ...argv.slice(1)], {
       ...allocatorVariables(bytes),
       ...process.env,
+      ...headroom?.env,
     });
   } catch (error) {
     return `the process can't be replaced (${String(error)}): ${remedy}`;

@@ -2,14 +2,23 @@
  * Detects while data is being loaded from disk that it will not fit into the heap. Otherwise V8 would abort
  * the process when the heap is full, without reporting how much memory the data needs.
  */
-import { collect, heapBytes, heapUse, lastCollected, PAGES_PER_BYTE, watchCollections } from './heap.ts';
-import { packedWithinHeap } from './heap-capacity.ts';
+import {
+  collect,
+  heapBytes,
+  heapUse,
+  lastCollected,
+  paceCollections,
+  PAGES_PER_BYTE,
+  watchCollections,
+} from './heap.ts';
+import { packedWithinHeap, pageLimit } from './heap-capacity.ts';
+import { HEADROOM_BYTES } from './headroom.ts';
 
 /**
  * Maximum fraction of the heap for live objects. A node rejects writes well below this fraction, so it can
  * always load data that it wrote itself.
  */
-const FULL = 0.85;
+const FULL: number = HEADROOM_BYTES === 0 ? 0.85 : 0.95;
 /** Target fraction of the heap for live objects, which leaves free memory for writes. */
 const ALIVE_MAX = 0.65;
 /**
@@ -50,6 +59,7 @@ export class FitCheck {
     this.#countedAtCheck = Math.min(this.#countedAtCheck, counted);
     if (counted - this.#countedAtCheck < this.#heap * GROWN_SHARE) return null;
     this.#countedAtCheck = counted;
+    paceCollections();
     const { pages, young } = heapUse();
     const packed = packedWithinHeap(offHeap, this.#heap);
     const grown = Math.min(counted - offHeap + packed, counted - this.#countedAtCollection + packed);
@@ -68,6 +78,6 @@ export class FitCheck {
   }
 
   #fits(aliveBytes: number, pageBytes: number): boolean {
-    return aliveBytes < this.#heap * FULL && pageBytes < this.#heap * PAGES_FULL;
+    return aliveBytes < this.#heap * FULL && pageBytes < pageLimit(this.#heap) * PAGES_FULL;
   }
 }

@@ -2,6 +2,7 @@ import { expect, test, vi } from 'vitest';
 import { GarbageLimit } from './garbage.ts';
 
 const MIB = 2 ** 20;
+const WITHOUT_GAPS = { heapUse: () => ({ used: 0, pages: 0 }), paceCollections() {} };
 
 /**
  * Simulates a process with a 256 MiB limit and `liveMib` of data that allocates and drops a gigabyte of
@@ -12,6 +13,7 @@ function passBuffers(liveMib: number, promoted: boolean): Record<'peakMib' | 'fu
   const seen = { peakMib: liveMib, full: 0 };
   let garbageMib = 0;
   const limit = new GarbageLimit(256 * MIB, {
+    ...WITHOUT_GAPS,
     privateBytes: () => seen.peakMib * MIB,
     outsideBytes: () => garbageMib * MIB,
     heapPages: () => 0,
@@ -48,6 +50,7 @@ test('forces no collection while half of the memory is free', () => {
   let outside = 0;
   const collect = vi.fn<() => void>();
   const limit = new GarbageLimit(256 * MIB, {
+    ...WITHOUT_GAPS,
     privateBytes: () => 100 * MIB,
     outsideBytes: () => outside,
     heapPages: () => 0,
@@ -62,6 +65,7 @@ test('shrinks the heap once when buffers need the pages that it no longer uses',
   const mib = { heap: 150, kept: 0, buffers: 0, peak: 0 };
   let shrinks = 0;
   const limit = new GarbageLimit(256 * MIB, {
+    ...WITHOUT_GAPS,
     privateBytes: () => (mib.heap + mib.kept + mib.buffers) * MIB,
     outsideBytes: () => mib.buffers * MIB,
     heapPages: () => mib.heap * MIB,

@@ -8,7 +8,15 @@
  * A smaller heap would also enforce the limit, but would halve the capacity of a small node, and existing
  * data directories would no longer load.
  */
-import { collect, collectYoung, heapPages, outsideBytes, useWholeHeap } from './heap.ts';
+import {
+  collect,
+  collectYoung,
+  heapPages,
+  heapUse,
+  outsideBytes,
+  paceCollections,
+  useWholeHeap,
+} from './heap.ts';
 import { privateBytes } from './process-memory.ts';
 
 const MIB: number = 2 ** 20;
@@ -30,23 +38,36 @@ const FULL_SHARE = 1 / 4;
 const STEP_SHARE = 1 / 12;
 const UNUSED_SHARE = 1 / 6;
 const CHECK_SHARE = 1 / 64;
+/** With less free memory than this fraction of the safety margin, collections have not been enough. */
+const EXHAUSTED_SHARE = 1 / 16;
 
 export interface Collector {
   /** Returns the resident memory of the process, without mapped files. */
   privateBytes(): number;
   outsideBytes(): number;
   heapPages(): number;
+  heapUse(): { readonly used: number; readonly pages: number };
+  paceCollections(): void;
   collectYoung(): void;
   collect(pages: 'keep' | 'shrink'): void;
 }
 
-const V8: Collector = { privateBytes, outsideBytes, heapPages, collectYoung, collect };
+const V8: Collector = {
+  privateBytes,
+  outsideBytes,
+  heapPages,
+  heapUse,
+  paceCollections,
+  collectYoung,
+  collect,
+};
 
 export class GarbageLimit {
   readonly #collector: Collector;
   readonly #memory: number;
   readonly #margin: number;
   #untilCheck = 0;
+  #resident = 0;
   /** The lowest resident and off-heap memory since the last full collection. */
   #privateLeast = 0;
   #outsideLeast = Infinity;
@@ -62,6 +83,11 @@ export class GarbageLimit {
     this.#margin = Math.min(memory * MARGIN_SHARE, MARGIN_BYTES_MAX);
   }
 
+  /** How much the process could still grow at the last check. */
+  get spareBytes(): number {
+    return this.#memory - this.#margin * EXHAUSTED_SHARE - this.#resident;
+  }
+
   /** Call before `bytes` are allocated, or as they pass through the process. May pause for a collection. */
   allocating(bytes: number): void {
     if ((this.#untilCheck -= bytes) < 0) this.#check(bytes);
@@ -70,7 +96,9 @@ export class GarbageLimit {
   #check(bytes: number): void {
     const [collector, margin] = [this.#collector, this.#margin];
     this.#untilCheck = margin * CHECK_SHARE;
+    collector.paceCollections();
     const [resident, outside] = [collector.privateBytes(), collector.outsideBytes()];
+    this.#resident = resident;
     this.#privateLeast = Math.min(this.#privateLeast, resident);
     this.#outsideLeast = Math.min(this.#outsideLeast, outside);
     this.#youngLeast = Math.min(this.#youngLeast, outside);
@@ -84,7 +112,10 @@ export class GarbageLimit {
     const grown = Math.max(resident - this.#privateLeast, outside - this.#outsideLeast);
     const isNearLimit = free < margin * FULL_SHARE;
     if (isNearLimit && grown > step) {
-      collector.collect('keep');
+      const { used, pages } = collector.heapUse();
+      // Shrinking also releases the gaps between objects.
+      collector.collect(pages - used > margin * UNUSED_SHARE ? 'shrink' : 'keep');
+      this.#resident = collector.privateBytes();
       this.#privateLeast = resident;
       this.#outsideLeast = this.#youngLeast = outside;
     } else if (outside > this.#youngLeast + step) {
@@ -104,6 +135,11 @@ let processLimit: GarbageLimit | null = null;
 export function limitGarbage(memory: number): void {
   useWholeHeap();
   processLimit = new GarbageLimit(memory);
+}
+
+/** See {@link GarbageLimit.spareBytes}. */
+export function spareBytes(): number {
+  return processLimit?.spareBytes ?? 0;
 }
 
 /** See {@link GarbageLimit.allocating}. */

@@ -12,12 +12,22 @@ const heap = vi.hoisted(() => ({
   unused: 0,
   young: 0,
   outside: 0,
+  headroom: 0,
+  spare: 0,
+  started: 0,
   bytes: 100 * 2 ** 20,
+}));
+vi.mock('./garbage.ts', () => ({ spareBytes: () => heap.spare }));
+vi.mock('./headroom.ts', () => ({
+  get HEADROOM_BYTES() {
+    return heap.headroom;
+  },
 }));
 vi.mock('./heap.ts', () => ({
   PAGES_PER_BYTE: 1.5,
   watchCollections() {},
-  collectSoon() {},
+  collectSoon: () => heap.started++,
+  paceCollections() {},
   heapBytes: () => heap.bytes,
   outsideBytes: () => heap.outside,
   heapUse: () => ({ used: heap.used, pages: heap.used + heap.unused, young: heap.young }),
@@ -146,6 +156,7 @@ test.each([
       allocated: bytes,
       used: bytes,
       onAllNodes: finalized ? bytes : 0,
+      extraOnOlderNodes: 0,
     });
     expect(capacity.limit((packed + objects) * MIB) / MIB).toBeCloseTo(limit);
   },
@@ -155,7 +166,13 @@ test('deleted packed keys stop raising the limit without waiting for a collectio
   useLargeHeap(30);
   const capacity = new HeapCapacity();
   let bytes = (heap.outside = 600 * MIB);
-  capacity.packed = () => ({ counted: bytes, allocated: bytes, used: bytes, onAllNodes: bytes });
+  capacity.packed = () => ({
+    counted: bytes,
+    allocated: bytes,
+    used: bytes,
+    onAllNodes: bytes,
+    extraOnOlderNodes: 0,
+  });
   expect([capacity.limit(bytes) / MIB, capacity.offHeap / MIB]).toEqual([886, 216]);
   bytes = 0;
   expect([capacity.limit(bytes) / MIB, capacity.offHeap / MIB]).toEqual([670, 0]);
@@ -174,4 +191,55 @@ test('a node can load the packed keys that it has accepted, including its reserv
   useLargeHeap(30);
   const fits = (mib: number): boolean => new FitCheck(0).neededHeap(1, mib * MIB, mib * MIB) === null;
   expect([fits(886 + 100), fits(1100)]).toEqual([true, false]);
+});
+
+test('long strings that replace values on the heap count as off-heap data', () => {
+  useLargeHeap(630);
+  const capacity = new HeapCapacity();
+  capacity.limit(600 * MIB);
+  Object.assign(heap, { count: 2, aliveBytes: 30 * MIB, used: 30 * MIB, outside: 600 * MIB });
+  expect(capacity.limit(600 * MIB) / MIB).toBe(1050);
+});
+
+test('leaves room for the objects that members of older releases need for packed keys', () => {
+  useLargeHeap(30);
+  const capacity = new HeapCapacity();
+  const [counted, used] = [400 * MIB, (heap.outside = 150 * MIB)];
+  capacity.packed = () => ({ counted, allocated: used, used, onAllNodes: 0, extraOnOlderNodes: 180 * MIB });
+  expect(capacity.limit(counted) / MIB).toBe(490);
+});
+
+/** A node with 670 MiB of objects. `limitAfter` simulates a collection. */
+function fullNodeWithHeadroom() {
+  useLargeHeap(700);
+  Object.assign(heap, { headroom: 1000 * MIB, spare: 100 * MIB, started: 0 });
+  onTestFinished(() => void Object.assign(heap, { headroom: 0, unused: 0 }));
+  const capacity = new HeapCapacity();
+  capacity.membersHaveHeadroom = () => true;
+  const limitAfter = (aliveMib: number): number => {
+    Object.assign(heap, { count: heap.count + 1, aliveBytes: aliveMib * MIB, used: aliveMib * MIB });
+    return Math.round(capacity.limit(670 * MIB) / MIB);
+  };
+  return { capacity, limitAfter };
+}
+
+test('with headroom, only a large change of the live objects moves the limit', () => {
+  expect([700, 735, 705, 780, 760].map(fullNodeWithHeadroom().limitAfter)).toEqual([680, 680, 680, 640, 640]);
+});
+
+test('with headroom, unused pages lower the limit only when the process has run out of memory', () => {
+  const { capacity, limitAfter } = fullNodeWithHeadroom();
+  heap.unused = 400 * MIB;
+  expect([limitAfter(700), capacity.outOfPages]).toEqual([680, false]);
+  heap.spare = -5 * MIB;
+  expect([limitAfter(700), capacity.outOfPages]).toEqual([665, true]);
+});
+
+test('objects that a collection finds during a snapshot lower the limit only if they outlive it', () => {
+  const { capacity, limitAfter } = fullNodeWithHeadroom();
+  capacity.holdsOldValues = () => true;
+  expect([limitAfter(850), heap.started]).toEqual([680, 0]);
+  capacity.holdsOldValues = () => false;
+  capacity.refresh(670 * MIB);
+  expect([heap.started, limitAfter(850)]).toEqual([1, 570]);
 });

@@ -5,7 +5,11 @@
  * Heap usage is a poor measure, because it includes garbage. The estimate is the live memory after the last
  * full collection, plus the growth of the data since then. The store's count of that growth can be too low:
  * many small values with a TTL take twice as much. V8 collects again when half of the remaining heap is used,
- * which corrects the estimate. Regardless of the estimate, a heap that is 90 % used counts as full.
+ * which corrects the estimate.
+ *
+ * Without headroom (see `headroom.ts`), a heap whose objects or pages are near V8's limit counts as full,
+ * even if they are garbage. With headroom on all members, that takes a process near its `--memory` as well,
+ * and the limit ignores small changes of the estimate and the old values that snapshots hold.
  *
  * Buffers, and strings of 1 MB or more, are stored off-heap. V8 does not limit them, but the operating system
  * kills a process that has too many. Beyond an allowance for I/O, they count as if they were on the heap.
@@ -32,6 +36,8 @@ import {
   watchCollections,
 } from './heap.ts';
 import { EMPTY_NODE_BYTES } from './minimum.ts';
+import { HEADROOM_BYTES } from './headroom.ts';
+import { spareBytes } from './garbage.ts';
 
 const MIB: number = 2 ** 20;
 /**
@@ -76,6 +82,16 @@ const CLIENTS_SHARE = 1 / 4;
 const PACKED_SHARE = 0.4;
 const PACKED_MARGIN_BYTES: number = 64 * MIB;
 
+/**
+ * With headroom, the limit stays where it is while it exceeds the estimate by these fractions of the reserve.
+ * A collection also counts the objects that died while it ran, and old values as long as a snapshot is open.
+ */
+const TOLERANCE = { least: 1 / 16, most: 1 / 2, withOldValues: 5 / 2 } as const;
+/**
+ * The fraction of the headroom that pages may take. The rest is for the requests that are already accepted.
+ */
+const HEADROOM_SHARE = 3 / 4;
+
 const COLLECT_EVERY_MS = 5000;
 /**
  * Two fractions of the reserve. If requests allocate more than the first between two measurements, their
@@ -93,7 +109,7 @@ const SHORT_PAUSE_BYTES: number = 16 * MIB;
 const GROWN_SHARE = 1 / 50;
 /** Minimum size of the live objects without any data. */
 const EMPTY_BYTES = { node: EMPTY_NODE_BYTES, program: 8 * MIB } as const;
-const NOTHING_PACKED = { counted: 0, allocated: 0, used: 0, onAllNodes: 0 };
+const NOTHING_PACKED = { counted: 0, allocated: 0, used: 0, onAllNodes: 0, extraOnOlderNodes: 0 };
 
 /**
  * Returns how many of `packed` bytes of off-heap keys do not count against `capacity`, a node's limit for
@@ -108,15 +124,22 @@ export function packedWithinHeap(packed: number, heap: number): number {
   return packed - packedBeyondHeap(packed, heap * ALIVE_MAX);
 }
 
+/** Returns the bytes of pages that a planned heap of `heap` bytes can have. */
+export function pageLimit(heap: number): number {
+  return heap + HEADROOM_BYTES * HEADROOM_SHARE;
+}
+
 export class HeapCapacity {
+  /** Returns whether all members run a release that gives V8 headroom. */
+  membersHaveHeadroom: () => boolean = () => false;
+  /** Returns whether a snapshot, a digest or a backup may be keeping old values alive. */
+  holdsOldValues: () => boolean = () => false;
   /** Returns an upper bound of the bytes of data that share memory with a copy of the same value. */
   copied: () => number = () => 0;
-  /**
-   * Returns four sizes of the off-heap (packed) keys: as the store counts them, of their buffers, of the
-   * cells in use, and the part of the first that every member of the cluster packs.
-   */
-  packed: () => Readonly<Record<'counted' | 'allocated' | 'used' | 'onAllNodes', number>> = () =>
-    NOTHING_PACKED;
+  /** Returns the sizes of the off-heap keys: see `PackedSize` in the store. */
+  packed: () => Readonly<
+    Record<'counted' | 'allocated' | 'used' | 'onAllNodes' | 'extraOnOlderNodes', number>
+  > = () => NOTHING_PACKED;
   /** Bytes that requests have allocated since the last `refresh`. A server adds to it. */
   allocated = 0;
   /** Limit for live objects in this process, in bytes. */
@@ -139,7 +162,12 @@ export class HeapCapacity {
    */
   #outside: number = outsideBytes();
   readonly #outsideAtStart: number = this.#outside;
-  #pages = 0;
+  #isOutOfPages = false;
+  /** How far the limit is above the one that follows from the store's count alone. */
+  #correction = 0;
+  /** Whether the last collection may have counted old values, and whether the next one may. */
+  #countedOldValues = false;
+  #mayCountOldValues = false;
   #limit = 0;
   #remeasureAt = 0;
   #remeasureBelow = 0;
@@ -179,7 +207,7 @@ export class HeapCapacity {
    * rejected.
    */
   get outOfPages(): boolean {
-    return this.#pages >= this.#heap * PAGES_RESERVE_UP_TO;
+    return this.#isOutOfPages;
   }
 
   /**
@@ -246,7 +274,7 @@ export class HeapCapacity {
       }
       this.#countedPeak = Math.max(this.#countedPeak, counted);
       if (counted < this.#limit) return;
-      if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedPeak / 2 - MIB)) return this.#collect();
+      if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedPeak / 2 - MIB)) return void this.#collect();
       // Most of the data was deleted, for example by FLUSHALL. Its garbage must not cause the next write to
       // be rejected.
       this.#countedPeak = counted;
@@ -279,9 +307,14 @@ export class HeapCapacity {
   #measure(counted: number): void {
     const { count, aliveBytes } = lastCollected();
     const packed = this.packed();
+    this.#mayCountOldValues ||= this.holdsOldValues();
     if (this.#collection !== count) {
       this.#collection = count;
+      this.#countedOldValues = this.#mayCountOldValues;
+      this.#mayCountOldValues = this.holdsOldValues();
       this.#outside += this.#grown(counted - packed.counted);
+      // Data that has replaced other data is no growth. If it is not on the heap, it must be outside.
+      this.#outside = Math.max(this.#outside, counted - packed.counted - aliveBytes);
       this.#countedThen = counted;
       this.#packedThen = packed.counted;
       // Cap the off-heap estimate by the size of the data. Otherwise deleted data would still count for as
@@ -292,20 +325,27 @@ export class HeapCapacity {
     const { used, pages, young } = heapUse();
     // Young objects have no old-generation pages yet. Those beyond the growth of the data are garbage, and
     // are never promoted.
-    this.#pages = pages + Math.min(young, this.#grown(counted - packed.counted)) * PAGES_PER_BYTE;
+    const allPages = pages + Math.min(young, this.#grown(counted - packed.counted)) * PAGES_PER_BYTE;
     const beyond = packedBeyondHeap(packed.onAllNodes, this.#smallest);
-    const left = Math.min(
+    const hasHeadroom = HEADROOM_BYTES > 0 && this.membersHaveHeadroom();
+    const inHeadroom = hasHeadroom
+      ? Math.min(spareBytes(), pageLimit(this.#heap) * PAGES_MAX - allPages)
+      : -Infinity;
+    const inHeap = Math.min(
       this.#heap * USED_MAX - Math.max(used, packed.used === 0 ? 0 : aliveBytes + packed.used - beyond),
-      this.#heap * PAGES_MAX - this.#pages,
+      this.#heap * PAGES_MAX - allPages,
     );
+    const left = Math.max(inHeap, inHeadroom);
+    this.#isOutOfPages = left <= 0 && allPages >= this.#heap * PAGES_RESERVE_UP_TO;
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
     const alive = aliveBytes + this.#packedThen - beyond + Math.max(0, this.#outside + beyond - free);
-    const measured = this.#countedThen + this.#smallest - alive;
+    const estimate = this.#countedThen + this.#smallest - alive;
     const byCount =
       this.#smallest +
       beyond +
       (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
-    const limit = Math.max(measured - this.copied(), Math.min(measured, byCount));
+    const measured = hasHeadroom ? byCount + this.#correctionFor(estimate - byCount) : estimate;
+    const limit = Math.max(measured - this.copied(), Math.min(measured, byCount)) - packed.extraOnOlderNodes;
     this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
     this.#remeasureAt = Math.min(this.#limit, counted + Math.max(0, left) * REMEASURE_SHARE);
     // The limit falls when packed keys are deleted.
@@ -314,18 +354,33 @@ export class HeapCapacity {
     this.#outsideBeyond = Math.max(0, Math.min(this.#outside - this.#outsideAtStart, free - beyond));
   }
 
+  /** Moves the correction no further than {@link TOLERANCE} requires. */
+  #correctionFor(estimated: number): number {
+    const { reserve } = this;
+    const most = estimated + reserve * (this.#countedOldValues ? TOLERANCE.withOldValues : TOLERANCE.most);
+    this.#correction = Math.floor(
+      Math.min(Math.max(this.#correction, estimated + reserve * TOLERANCE.least), most),
+    );
+    // Only a collection without old values shows whether they were the cause.
+    if (this.#correction > estimated + reserve * TOLERANCE.most && !this.holdsOldValues() && this.#collect())
+      this.#mayCountOldValues = false;
+    return this.#correction;
+  }
+
   /** Growth of the on-heap data since the garbage collection that the limit is based on. */
   #grown(unpacked: number): number {
     return Math.max(0, unpacked - (this.#countedThen - this.#packedThen));
   }
 
   /**
-   * Starts a collection. Garbage may be filling the heap, and V8 does not collect while writes are rejected.
+   * Starts a collection, or returns false if one was started recently. Garbage may be filling the heap, and
+   * V8 does not collect while writes are rejected.
    */
-  #collect(): void {
+  #collect(): boolean {
     const now = performance.now();
-    if (now - this.#collectionRequestedAt < COLLECT_EVERY_MS) return;
+    if (now - this.#collectionRequestedAt < COLLECT_EVERY_MS) return false;
     this.#collectionRequestedAt = now;
     collectSoon();
+    return true;
   }
 }

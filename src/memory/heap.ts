@@ -6,6 +6,7 @@ import { resourceLimits } from 'node:worker_threads';
 import { oldGenerationBytes } from './heap-size.ts';
 import { nodeFlag, processFlag } from './node-flags.ts';
 import { memorySeenByNode } from './process-memory.ts';
+import { HEADROOM_BYTES } from './headroom.ts';
 
 const MIB: number = 2 ** 20;
 /** Allocating this much off-heap starts a collection. The memory is never touched. */
@@ -17,6 +18,8 @@ const PRESSURE_BYTES: number = 80 * MIB;
 const USE_WHOLE_HEAP = '--no-detect-ineffective-gcs-near-heap-limit';
 /** Each failed attempt means that another thread has just obtained its own `gc`. */
 const EXPOSE_ATTEMPTS_MAX = 100;
+/** Even a full heap may grow by this fraction between two blocking collections. */
+const GROWTH_SHARE_MIN = 1 / 8;
 const YOUNG_SPACES: ReadonlySet<string> = new Set(['new_space', 'new_large_object_space']);
 
 /** Worst-case page bytes per object byte: only two strings of 88 kB fit into a page of 256 KiB. */
@@ -34,14 +37,17 @@ type GarbageCollector = (options?: object) => void;
 
 let collected: Collected = { count: 0, aliveBytes: 0 };
 let observer: PerformanceObserver | null = null;
+let plannedHeap: number | undefined;
+/** The value of `Collected.count` when {@link paceCollections} last started a collection. */
+let pacedAt = -1;
 let exposedGc: GarbageCollector | undefined;
 
-/** Bytes that V8 allows for the old generation, where data live. */
+/** Bytes of the old generation, where data live. V8 allows {@link HEADROOM_BYTES} more. */
 export function heapBytes(): number {
   const { maxYoungGenerationSizeMb: workerYoungMib, maxOldGenerationSizeMb = 0 } = resourceLimits;
   const limit = getHeapStatistics().heap_size_limit;
   const facts = { limit, memory: memorySeenByNode(), workerYoungMib, flag: nodeFlag };
-  const bytes = oldGenerationBytes(facts);
+  const bytes = oldGenerationBytes(facts) - HEADROOM_BYTES;
   // Flags of the process override the limits of a worker, even if the worker does not see them.
   const mayMissFlags =
     workerYoungMib !== undefined &&
@@ -97,6 +103,23 @@ export function collectSoon(): void {
     void new ArrayBuffer(PRESSURE_BYTES);
   } catch {
     // The allocation failed. V8 still collects when it has to.
+  }
+}
+
+/**
+ * Collects as V8 would without its headroom: incrementally when half of the free heap is used, and blocking
+ * when all of it is. Call this while allocating.
+ */
+export function paceCollections(): void {
+  if (HEADROOM_BYTES === 0) return;
+  const heap = (plannedHeap ??= heapBytes());
+  const { count, aliveBytes } = collected;
+  const free = Math.max(heap - aliveBytes, heap * GROWTH_SHARE_MIN);
+  const grown = heapUse().used - aliveBytes;
+  if (grown > free) collect();
+  else if (grown > free / 2 && pacedAt !== count) {
+    pacedAt = count;
+    collectSoon();
   }
 }
 

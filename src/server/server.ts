@@ -263,6 +263,8 @@ class Server {
     };
     this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
     this.#heap.packed = () => store.databases.packed;
+    this.#heap.membersHaveHeadroom = () => store.format >= FORMAT_OF.heapHeadroom;
+    this.#heap.holdsOldValues = () => store.databases.all.some(({ hasViews }) => hasViews);
     this.#heap.copied = () => store.databases.copiedBytes;
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     if (this.#config.place === undefined) checkMembers(this.#config, recovered, this.#logger);

@@ -174,6 +174,26 @@ test('a node whose heap pages are filled by scripts rejects further scripts, and
   expect(await withClient(await cluster.leader(), (redis) => redis.dbsize())).toBe(size);
 });
 
+test('a cache stays full while the size of its values changes and snapshots are written', async () => {
+  const cluster = await clusterOf('256mb');
+  await withClient(await cluster.leader(), async (redis) => {
+    await redis.config('SET', 'maxmemory-policy', 'allkeys-random');
+    const field = async (name: string) =>
+      Number(new RegExp(`${name}:(\\d+)`).exec(await redis.info('memory'))![1]);
+    const limit = await field('maxmemory');
+    let [keys, lowest] = [0, Infinity];
+    for (const size of [5000, 16_000, WASTEFUL.length])
+      for (let written = 0; written < 1.2 * limit; written += 1e6) {
+        const value = VALUE.slice(0, size);
+        await Promise.all(Array.from({ length: 1e6 / size }, () => redis.set(`key:${keys++}`, value)));
+        if (size === 5000) continue;
+        if (written === 2e7) await redis.bgsave('SCHEDULE');
+        lowest = Math.min(lowest, await field('used_memory_dataset'));
+      }
+    expect(lowest / limit).toBeGreaterThan(0.9);
+  });
+});
+
 test("clients that do not read replies or do not finish requests cannot exhaust the node's memory", async () => {
   const cluster = await startCluster(1, ['--memory', '160mb', '--fsync', 'never']);
   const [node] = cluster.nodes;

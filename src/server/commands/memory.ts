@@ -12,6 +12,7 @@ import { MEMORY_NEARLY_FULL } from '../health/alarms.ts';
 import type { LocalCommand, PortContext, ClientConnection } from './context.ts';
 import { container, withDefaults } from './container.ts';
 import { asDouble, writeValue } from './reply-value.ts';
+import { HEADROOM_BYTES } from '../../memory/headroom.ts';
 
 const shared = { flags: [], complexity: 'O(1)', since: '4.0.0' } as const;
 
@@ -88,7 +89,7 @@ export function processMemory(): Record<'used' | 'active' | 'rss' | 'heapMax', n
     used: Math.min(used_heap_size + outside, resident.bytes),
     active: Math.min(total_heap_size + outside, resident.bytes),
     rss: resident.bytes,
-    heapMax: heap_size_limit,
+    heapMax: heap_size_limit - HEADROOM_BYTES,
   };
 }
 

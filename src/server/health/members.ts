@@ -7,6 +7,10 @@ import type { Configuration, Member, NodeId } from '../../raft/types.ts';
 import { type ClientAddress, clientAddressIn, type PeerFacts } from '../../transport/identity.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Notes } from './notes.ts';
+import { allocating } from '../../memory/garbage.ts';
+
+/** Counts as allocated at each check of the heap, so that garbage is also found without any requests. */
+const BACKGROUND_BYTES: number = 2 ** 20;
 
 export interface MembersOptions {
   readonly id: NodeId;
@@ -105,6 +109,7 @@ export class Members {
   checkHeap(dataBytes: number): void {
     const { heap } = this.#options;
     if (heap === undefined) return;
+    allocating(BACKGROUND_BYTES);
     heap.smallest = this.smallestHeap.bytes;
     heap.refresh(dataBytes);
   }
