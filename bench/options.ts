@@ -38,6 +38,11 @@ export function matching<Item>(
   return fail(`--match: ${pattern} selects nothing. The first titles are:\n  ${examples}`);
 }
 
+export function positive(flag: string, text: string): number {
+  const value = Number(text);
+  return value > 0 && value < Infinity ? value : fail(`--${flag}: ${text} is not a positive number`);
+}
+
 /** Resolves the CLI entry script. `path` is a built checkout, or the script itself. */
 export function programAt(path: string): string {
   const program = resolve(path, existsSync(path) && statSync(path).isDirectory() ? 'dist/cli/main.js' : '');

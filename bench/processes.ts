@@ -16,6 +16,7 @@ export const CLI: string = join(import.meta.dirname, '../dist/cli/main.js');
 const START_TIMEOUT_MS = 120_000;
 
 const alive = new Set<ChildProcess>();
+const tolerated = new WeakSet<ChildProcess>();
 const folders = new Set<string>();
 
 // Also runs on Ctrl-C and on an exception, because a leftover server would distort the next measurement.
@@ -59,9 +60,14 @@ export function start(
     if (child.killed || signal === 'SIGKILL') return;
     console.error(`${program} ${args.join(' ')} exited with ${code ?? signal}:`);
     console.error(existsSync(file) ? readFileSync(file, 'utf8').slice(-4000) : '');
-    process.exit(1);
+    if (!tolerated.has(child)) process.exit(1);
   });
   return child;
+}
+
+/** Lets the benchmark continue if the process exits. Its output is still printed. */
+export function tolerateExit(child: ChildProcess): void {
+  tolerated.add(child);
 }
 
 /** Sends a signal that does not end the process: unlike `child.kill`, this doesn't mark it as killed. */
@@ -93,11 +99,12 @@ export interface KvorumNode {
   readonly id: string;
   readonly port: number;
   readonly url: string;
+  readonly directory: string;
   /** Open only with {@link Launch.hasSentinel}. */
   readonly sentinelPort: number;
   process: ChildProcess;
-  /** Restarts the node on the same data, after its process has exited. */
-  restart(): void;
+  /** Restarts the node on the same data, after its process has exited. `program` selects another build. */
+  restart(program?: string): void;
 }
 
 /** Added delay of disks and links, in ms. */
@@ -162,6 +169,7 @@ export async function startKvorum(
   return nodes.map((node, at) => {
     const joins = at === 0 ? [] : ['--join', nodes[0]?.url ?? ''];
     const home = join(folder, node.id);
+    const directory = join(home, 'data');
     const args = [
       '--id',
       node.id,
@@ -169,7 +177,7 @@ export async function startKvorum(
       String(node.port),
       ...(joining ? joins : ['--peers', peers]),
       '--data-dir',
-      join(home, 'data'),
+      directory,
       '--http-port',
       new URL(node.url).port,
       ...(hasSentinel ? ['--sentinel-port', String(node.sentinelPort)] : []),
@@ -183,9 +191,10 @@ export async function startKvorum(
       );
     return {
       ...node,
+      directory,
       process: launch(first),
-      restart(): void {
-        this.process = launch(program);
+      restart(main = program): void {
+        this.process = launch(main);
       },
     };
   });

@@ -32,7 +32,6 @@ export type Figure =
   | 'longest wait ms'
   | 'resident MB at the end'
   | 'longest stall ms'
-  | 'accepted'
   | `${'RANDOMKEY' | 'SCAN step' | 'INFO'} µs${'' | ' at a tenth'}`
   | `${'SORT LIMIT' | 'SINTERSTORE'} ms${'' | ' at a tenth'}`
   | 'first page ms'

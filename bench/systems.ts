@@ -25,9 +25,11 @@ export interface Server {
   readonly port: number;
   /** HTTP address; only kvorum has one. */
   readonly url?: string;
+  /** The data directory; only for kvorum. */
+  readonly directory?: string;
   process: ChildProcess;
-  /** Restarts the server on the same data, after its process has exited. */
-  restart(): void;
+  /** Restarts the server on the same data, after its process has exited. Only kvorum takes a `program`. */
+  restart(program?: string): void;
 }
 
 /** A running system, started on fresh data. */
@@ -52,8 +54,7 @@ export interface System {
   readonly promise: string;
   /** The version found on this machine; `null` if the system is not installed. */
   readonly version: () => string | null;
-  /** Only kvorum takes flags. */
-  readonly start: (flags?: readonly string[]) => Promise<Running>;
+  readonly start: () => Promise<Running>;
 }
 
 const ON_A_MAJORITY = 'three nodes on one disk, fsync on a majority before the reply, linearizable reads';
@@ -111,7 +112,7 @@ export function systemsOf(build: string, program: string, buildFlags: string): S
     nodes,
     promise: nodes === 1 ? 'one node, fsync before the reply' : ON_A_MAJORITY,
     version: () => [`Node ${process.version}`, ...own].join(' '),
-    start: (flags = []) => startKvorumSystem(nodes, { program, flags: [...own, ...flags] }),
+    start: () => startKvorumSystem(nodes, { program, flags: own }),
   }));
 }
 
@@ -127,6 +128,12 @@ export async function infoOf(server: Server, section: string, field: string): Pr
   const value = new RegExp(`^${field}:(\\d+)`, 'm').exec(await ask(server, 'INFO', section))?.[1];
   if (value === undefined) throw new Error(`INFO ${section} has no ${field}`);
   return Number(value);
+}
+
+export async function expectKeys(server: Server, keys: number): Promise<void> {
+  const info = await ask(server, 'INFO', 'keyspace');
+  if (!info.includes(`db0:keys=${keys},`))
+    throw new Error(`${keys} keys were written, but INFO says: ${info}`);
 }
 
 /** Only for kvorum. A successful write does not identify the leader, because a proxy accepts it too. */

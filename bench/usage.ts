@@ -36,8 +36,8 @@ export function watchUsage(pid: number | undefined): (operations: number) => Usa
   };
 }
 
-/** `VmHWM`: the peak since the process started. */
-export function residentMb(pid: number | undefined, field: 'VmRSS' | 'VmHWM' = 'VmRSS'): number {
+/** `VmHWM`: the peak since the process started. `RssFile`: mapped files, such as the executable. */
+export function residentMb(pid: number | undefined, field: 'VmRSS' | 'VmHWM' | 'RssFile' = 'VmRSS'): number {
   return (Number(new RegExp(`^${field}:\\s*(\\d+)`, 'm').exec(read(`${pid}/status`))?.[1]) * 1024) / 1e6;
 }
 

@@ -46,7 +46,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       jobs: 'bench/jobs.ts',
       library: '--expose-gc bench/library.ts',
       locks: 'bench/locks/main.ts',
-      memory: '--expose-gc bench/memory.ts',
+      memory: 'bench/memory/main.ts',
       metrics: 'bench/metrics.ts',
       rolling: 'bench/rolling.ts',
       shards: 'bench/shards.ts',

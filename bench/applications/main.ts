@@ -14,7 +14,7 @@
  * --warm-up N            seconds of load before each row of kvorum, tripled for BullMQ (3)
  * ```
  */
-import { fail, matching, optionsOf, redisVersionAt } from '../options.ts';
+import { fail, matching, optionsOf, positive, redisVersionAt } from '../options.ts';
 import { deploy, isKvorum, roundTripsOf, type Sample, type Target, underLoad } from './measure.ts';
 import { loadTable, roundTripTable, type Row } from './report.ts';
 import { type Application, APPLICATIONS, type Instance } from './workloads.ts';
@@ -33,8 +33,14 @@ const options = optionsOf({
   'warm-up': { type: 'string', default: '3' },
 });
 const applications = matching(options.match, APPLICATIONS, ({ name }) => name);
-const [callers, rounds] = [Math.ceil(positive('callers')), Math.ceil(positive('rounds'))];
-const [seconds, warmUpSeconds] = [positive('seconds'), positive('warm-up')];
+const [callers, rounds] = [
+  Math.ceil(positive('callers', options.callers)),
+  Math.ceil(positive('rounds', options.rounds)),
+];
+const [seconds, warmUpSeconds] = [
+  positive('seconds', options.seconds),
+  positive('warm-up', options['warm-up']),
+];
 const roundTrips = options['round-trips'].split(',').map((text) => delayOf('round-trips', text));
 const longRoundTripMs = delayOf('long-round-trip', options['long-round-trip']);
 
@@ -118,11 +124,6 @@ function describeRedis(): string {
   if (version.localeCompare('7.2', 'en', { numeric: true }) < 0)
     fail(`--redis8: Redis ${version} has no WAITAOF; use 7.2 or later`);
   return `Redis ${version}`;
-}
-
-function positive(flag: 'callers' | 'rounds' | 'seconds' | 'warm-up'): number {
-  const value = Number(options[flag]);
-  return value > 0 && value < Infinity ? value : fail(`--${flag}: ${options[flag]} is not a positive number`);
 }
 
 /** Each direction takes half, and timers count whole milliseconds. */

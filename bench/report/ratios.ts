@@ -102,7 +102,6 @@ function sizeRows(report: Report, build: string): Row[] {
       ['SET/s at the end ÷ at a tenth', divided('SET/s at the end', 'SET/s at a tenth')],
       ['longest wait, ms', [value('longest wait ms')]],
       ['longest stall, ms', [value('longest stall ms')]],
-      ['accepted', [value('accepted')]],
       ...(['RANDOMKEY', 'SCAN step', 'INFO'] as const).map(
         (name): Row => [`${name} ÷ at a tenth`, divided(`${name} µs`, `${name} µs at a tenth`)],
       ),

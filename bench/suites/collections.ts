@@ -1,7 +1,8 @@
 /** The memory of many small collections and of a few large ones, and the stalls while a server fills up. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { call, RespClient } from '../../test/support/resp-client.ts';
+import { call } from '../../test/support/resp-client.ts';
 import { eachKey, withClients } from '../load.ts';
+import { longestStall } from '../stall.ts';
 import type { Running } from '../systems.ts';
 import { residentMb } from '../usage.ts';
 import { COLLECTION, type Verb, workloadOf } from '../workloads.ts';
@@ -9,7 +10,6 @@ import type { Figures, Scenario } from './sizes.ts';
 
 /** Few commands are in flight, so that the wait for them is not mistaken for a stall. */
 const FILLING = { clients: 4, pipeline: 50 };
-const PING_INTERVAL_MS = 2;
 /** Idle time for each of `--seconds`. The default lets a server release the working memory of the load. */
 const IDLE_MS = 4000;
 
@@ -21,24 +21,6 @@ export const COLLECTIONS: readonly Scenario[] = [
   filledWith('XADD small', 2_000_000, 'stream entries', ['XLEN', COLLECTION]),
   filledWith('ZADD', 2_000_000, 'sorted set members', ['ZCARD', COLLECTION]),
 ];
-
-export const CAPACITY: Scenario = {
-  nodes: 1,
-  keys: 4_000_000,
-  unit: 'hashes offered to 1gb',
-  kvorumFlags: ['--memory', '1gb'],
-  async measure(running, keys, seconds) {
-    const stall = await longestStall(running, () =>
-      fill(running, 'HSET ten', keys).catch((error: unknown) => {
-        if (!String(error).includes('-OOM')) throw error;
-      }),
-    );
-    return {
-      accepted: await call<number>(running.leader, 'DBSIZE'),
-      ...(await footprint(running, stall, seconds)),
-    };
-  },
-};
 
 function filledWith(
   verb: Verb,
@@ -71,20 +53,4 @@ async function footprint({ leader, settle }: Running, stallMs: number, seconds: 
   await sleep(IDLE_MS * seconds);
   const idle = residentMb(leader.process.pid);
   return { 'resident MB': loaded, 'resident MB when idle': idle, 'longest stall ms': stallMs };
-}
-
-/** Returns the longest time in ms that a PING on a separate connection takes while `work` runs. */
-async function longestStall({ leader }: Running, work: () => Promise<unknown>): Promise<number> {
-  const client = await RespClient.connect(leader);
-  const state = { working: true, longestMs: 0 };
-  const probe = async (): Promise<void> => {
-    while (state.working) {
-      const sentAt = performance.now();
-      await client.call('PING');
-      state.longestMs = Math.max(state.longestMs, performance.now() - sentAt);
-      await sleep(PING_INTERVAL_MS);
-    }
-  };
-  await Promise.all([probe(), work().finally(() => (state.working = false))]).finally(() => client.close());
-  return state.longestMs;
 }

@@ -6,9 +6,10 @@ import { stopProcess } from '../../test/support/processes.ts';
 import { eachKey, randomKeysFor, randomKeysWhile, withClients } from '../load.ts';
 import { until } from '../processes.ts';
 import { short } from '../report/text.ts';
+import { type StartTimes, timeStart } from '../restart.ts';
 import { type Figure, type Report, sizeResult } from '../results.ts';
-import { ask, caughtUp, infoOf, type Running, type Server, type System } from '../systems.ts';
-import { residentMb, watchUsage } from '../usage.ts';
+import { ask, caughtUp, expectKeys, infoOf, type Running, type Server, type System } from '../systems.ts';
+import { residentMb } from '../usage.ts';
 import { workloadOf } from '../workloads.ts';
 
 /** Maximum number of attempts to measure a period in which the server starts no snapshot automatically. */
@@ -29,8 +30,6 @@ export interface Scenario {
   readonly keys: number;
   /** What the size counts. Default: keys. */
   readonly unit?: string;
-  /** With these flags, only kvorum takes part. */
-  readonly kvorumFlags?: readonly string[];
   readonly measure: (running: Running, keys: number, seconds: number) => Promise<Figures>;
 }
 
@@ -43,11 +42,11 @@ export async function runScenario(
   scenario: Scenario,
   report: Report,
 ): Promise<void> {
-  const { nodes, keys, kvorumFlags, measure } = scenario;
+  const { nodes, keys, measure } = scenario;
   const title = scenarioTitle(scenario);
-  const kinds = kvorumFlags === undefined && nodes === 1 ? ['kvorum', 'redis'] : ['kvorum'];
+  const kinds = nodes === 1 ? ['kvorum', 'redis'] : ['kvorum'];
   for (const { name, start } of systems.filter((each) => kinds.includes(each.kind) && each.nodes === nodes)) {
-    const running = await start(kvorumFlags);
+    const running = await start();
     const figures = await measure(running, keys, report.seconds);
     await running.stop();
     for (const [figure, value] of Object.entries(figures) as [Figure, number][]) {
@@ -109,16 +108,9 @@ export async function restarts(running: Running, keys: number): Promise<Figures>
   };
 }
 
-/** Kills a server, and measures from the start of the new process to its first successful read. */
-async function timeRestart(server: Server, keys: number): Promise<{ seconds: number; cpuSeconds: number }> {
+async function timeRestart(server: Server, keys: number): Promise<StartTimes> {
   await stopProcess(server.process);
-  const start = performance.now();
-  server.restart();
-  const usage = watchUsage(server.process.pid);
-  await until('the server reads again', () => ask(server, 'GET', 'probe'));
-  const times = { seconds: (performance.now() - start) / 1000, cpuSeconds: usage(1).cpuUs / 1e6 };
-  await expectKeys(server, keys);
-  return times;
+  return timeStart(server, keys);
 }
 
 async function snapshotsTaken({ leader, settle }: Running): Promise<number> {
@@ -203,12 +195,6 @@ export function growth({ leader, connect }: Running, keys: number): Promise<Figu
       'resident MB at the end': residentMb(leader.process.pid),
     };
   });
-}
-
-async function expectKeys(server: Server, keys: number): Promise<void> {
-  const info = await ask(server, 'INFO', 'keyspace');
-  if (!info.includes(`db0:keys=${keys},`))
-    throw new Error(`${keys} keys were written, but INFO says: ${info}`);
 }
 
 async function secondsOf(work: () => Promise<unknown>): Promise<number> {

@@ -1,6 +1,6 @@
 /** The suites that `--suite` selects. */
 import { type Verb, type Workload, workloadOf } from '../workloads.ts';
-import { CAPACITY, COLLECTIONS } from './collections.ts';
+import { COLLECTIONS } from './collections.ts';
 import { COSTS } from './costs.ts';
 import { catchUp, growth, residentUnderLoad, restartAndSnapshot, restarts, type Scenario } from './sizes.ts';
 
@@ -53,7 +53,7 @@ export const SUITES: ReadonlyMap<string, Suite> = new Map<string, Suite>([
     },
   ],
   ['restart', { scenarios: [{ nodes: 1, keys: 1e6, unit: 'keys to load', measure: restarts }] }],
-  ['collections', { scenarios: [...COLLECTIONS, CAPACITY] }],
+  ['collections', { scenarios: COLLECTIONS }],
   ['costs', { scenarios: COSTS }],
   ['scripts', { workloads: cross(['EVAL empty', 'EVAL'], PIPELINED) }],
   ['clients', { workloads: clients }],

@@ -5,6 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { expect, test } from 'vitest';
+import { SHAPES } from '../../bench/memory/shapes.ts';
 import type { Report } from '../../bench/results.ts';
 import { versionOf } from '../../bench/systems.ts';
 import { OPERATIONS } from '../../bench/workloads.ts';
@@ -34,7 +35,6 @@ test.runIf(hasTool('redis-server'))(
     expect(new Set([...verbs, ...filling])).toEqual(new Set(Object.keys(OPERATIONS)));
     for (const unit of ['hashes', 'sets', 'sorted sets', 'lists', 'stream entries'])
       expect(printed).toMatch(new RegExp(`200 ${unit}: longest stall, ms +\\| \\d`));
-    expect(printed).toMatch(/offered to 1gb: accepted +\| 200 /);
     expect(printed).toMatch(/first page ms +\| – +\| \d/);
     expect(printed).toMatch(/restart ÷ Redis +\| \d/);
     if (process.platform === 'linux') expect(printed).toMatch(/CPU, one node ÷ Redis[^|]+\| \d/);
@@ -52,13 +52,37 @@ test.runIf(REDIS_8 !== undefined)('the benchmark compares three nodes with repli
   expect(printed.match(/÷ Redis 8 with WAITAOF[^|]+\| \d/g)).toHaveLength(3);
 });
 
+test('the memory benchmark runs the operations of every shape', async () => {
+  const printed = await run(
+    process.execPath,
+    argumentsOf('memory/main.ts --keys 20 --seconds 0.01 --skip restart'),
+  );
+  expect(printed.match(/\| kvorum \| 20 /g)).toHaveLength(SHAPES.length);
+  for (const name of SHAPES.flatMap(({ operations }) => Object.keys(operations)))
+    expect(printed).toContain(`| ${name} `);
+});
+
+test.runIf(hasTool('redis-server'))(
+  'the memory benchmark fills, upgrades and restarts a node beside Redis',
+  async () => {
+    const printed = await run(process.execPath, [
+      ...argumentsOf('memory/main.ts --match sessions --memory 256mb --skip kvorum,commands --upgrade'),
+      '--redis8=redis-server',
+      `--against=${ROOT}`,
+    ]);
+    expect(printed).toMatch(/\| other +\| ([\d,]+) +\| \d.*\n.*\| redis +\| \1 /);
+    expect(printed).toMatch(/after the upgrade.*\n.*\n\| sessions[^|]+\| \d/);
+  },
+);
+
 test.each([
   ['main.ts --redis8 /missing/redis-server', '--redis8: cannot run /missing/redis-server'],
   ['main.ts --only redis8-3', 'redis8-3 needs --redis8'],
   ['main.ts --match nothing', /--match: nothing selects nothing.*\n +SET c=1/],
   ['main.ts --match (', '--match: Invalid regular expression'],
   ['commands/main.ts --keys 10', "Unknown option '--keys'\n--help"],
-  ['memory.ts nothing', 'no row contains nothing'],
+  ['memory/main.ts --upgrade', '--upgrade needs --against'],
+  ['memory/main.ts --memory much', '--memory: much is not a usable size'],
 ])('bench/%s fails with the cause', async (line, cause) => {
   const { code, err } = await new Program(process.execPath, argumentsOf(line)).ended;
   expect(err).toMatch(cause);
