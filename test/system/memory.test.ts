@@ -130,8 +130,8 @@ test('nodes with different memory sizes enforce the smallest limit, and survive 
 test.each([
   { kind: 'log', count: 200, value: VALUE, memory: '128mb' },
   { kind: 'snapshot', count: 200, value: VALUE, memory: '128mb' },
-  { kind: 'log', count: 1500, value: WASTEFUL, memory: '256mb' },
-  { kind: 'snapshot', count: 1500, value: WASTEFUL, memory: '256mb' },
+  { kind: 'log', count: 1900, value: WASTEFUL, memory: '256mb' },
+  { kind: 'snapshot', count: 1900, value: WASTEFUL, memory: '256mb' },
 ])(
   'a node whose $kind of $count keys does not fit in memory reports how much it needs',
   async ({ kind, count, value, memory }) => {
