@@ -11,6 +11,8 @@
  * Stale timers are removed when they reach the top, or in one pass when they outnumber the valid ones. The
  * heap only helps the node that proposes expiry. The replicated state is `entry.expiresAt` alone.
  */
+import { LargeArray } from '../base/large-array.ts';
+
 /** Something that can expire: the entry of a key, or a part of its value. */
 export interface Timed {
   /** In ms since 1970, 0 for none. */
@@ -33,7 +35,7 @@ export interface Timer {
 const STALE_TIMERS_MIN = 64;
 
 export class ExpiryHeap {
-  #heap: Timer[] = [];
+  readonly #heap = new LargeArray<Timer>();
   #live = 0;
 
   /** Number of entries with an expiry time. */
@@ -78,7 +80,7 @@ export class ExpiryHeap {
    * The earliest expiry time, or `Infinity`. Amortised O(1), because each stale timer is removed only once.
    */
   earliest(): number {
-    for (let top = this.#heap[0]; top !== undefined; top = this.#heap[0]) {
+    for (let top = this.#heap.get(0); top !== undefined; top = this.#heap.get(0)) {
       if (top.entry.timer !== top) this.#pop();
       else if (top.at < top.entry.expiresAt) {
         top.at = top.entry.expiresAt;
@@ -107,21 +109,21 @@ export class ExpiryHeap {
    * stale.
    */
   at(place: number): string | undefined {
-    const timer = this.#heap[Math.floor(place * this.#heap.length)];
+    const timer = this.#heap.get(Math.floor(place * this.#heap.length));
     return timer !== undefined && timer.entry.timer === timer ? timer.key : undefined;
   }
 
   #dropStaleWhenMany(): void {
     if (this.#heap.length <= 2 * this.#live + STALE_TIMERS_MIN) return;
-    this.#heap = this.#heap.filter((timer) => timer.entry.timer === timer);
+    this.#heap.retain((timer) => timer.entry.timer === timer);
     for (let at = (this.#heap.length >> 1) - 1; at >= 0; at--) this.#siftDown(at);
   }
 
   #pop(): Timer | undefined {
-    const top = this.#heap[0];
+    const top = this.#heap.get(0);
     const last = this.#heap.pop();
     if (last !== undefined && this.#heap.length > 0) {
-      this.#heap[0] = last;
+      this.#heap.set(0, last);
       this.#siftDown(0);
     }
     return top;
@@ -129,37 +131,37 @@ export class ExpiryHeap {
 
   #siftUp(from: number): void {
     const heap = this.#heap;
-    const timer = heap[from];
+    const timer = heap.get(from);
     if (timer === undefined) return;
     let at = from;
     while (at > 0) {
       const parentAt = (at - 1) >> 1;
-      const parent = heap[parentAt];
+      const parent = heap.get(parentAt);
       if (parent === undefined || parent.at <= timer.at) break;
-      heap[at] = parent;
+      heap.set(at, parent);
       at = parentAt;
     }
-    heap[at] = timer;
+    heap.set(at, timer);
   }
 
   #siftDown(from: number): void {
     const heap = this.#heap;
-    const timer = heap[from];
+    const timer = heap.get(from);
     if (timer === undefined) return;
     let at = from;
     for (;;) {
       let childAt = 2 * at + 1;
-      let child = heap[childAt];
+      let child = heap.get(childAt);
       if (child === undefined) break;
-      const right = heap[childAt + 1];
+      const right = heap.get(childAt + 1);
       if (right !== undefined && right.at < child.at) {
         child = right;
         childAt++;
       }
       if (child.at >= timer.at) break;
-      heap[at] = child;
+      heap.set(at, child);
       at = childAt;
     }
-    heap[at] = timer;
+    heap.set(at, timer);
   }
 }
