@@ -24,6 +24,8 @@ import { ERRORS, errorText } from './errors.ts';
 const SMALL_REQUEST_BYTES: number = 64 * 1024;
 /** Heap of an idle connection, measured. */
 export const CONNECTION_BYTES: number = 6 * 1024;
+/** Keeps the maps of subscriptions within `V8_LIMITS`, however large the heap is. */
+const STATE_BYTES_MAX: number = 1.5 * 2 ** 30;
 /** Share of the limit that each port may always use for connections, so that operators are not locked out. */
 const CONNECTIONS_SHARE = 1 / 2;
 /** Share of the unused capacity that one request may borrow. The rest is for running it. */
@@ -161,7 +163,7 @@ export class ClientMemory {
   }
 
   #fitsState(bytes: number): boolean {
-    return this.#stateBytes + bytes <= this.max + this.#spare;
+    return this.#stateBytes + bytes <= Math.min(this.max + this.#spare, STATE_BYTES_MAX);
   }
 
   /**

@@ -6,6 +6,7 @@
  * Expiry times in the past or near future are postponed by a large offset. At the end, a script restores
  * those that still apply.
  */
+import { LargeMap } from '../../store/base/large-map.ts';
 import { KIND } from '../../store/rdb/kinds.ts';
 import { type Command, commandsOf } from '../commands.ts';
 import type { ReadCommand } from '../format.ts';
@@ -24,11 +25,6 @@ const FIELDS_UNTIL: number = SHIFT_MS - 1;
  */
 const NEAR_MS = 3_600_000;
 const RELEASE_BATCH_SIZE = 20;
-/**
- * Maximum tracked keys per database, and fields per key: the size limit of a Map. Any others may expire
- * during the import.
- */
-const HELD_MAX: number = 2 ** 24 - 1;
 
 const KINDS_WITH_FIELD_EXPIRY: ReadonlySet<number> = new Set([
   KIND.hashAbsolute,
@@ -59,7 +55,11 @@ export const RELEASING: readonly Command[] = [
 ];
 
 /** Keys whose expiry time may have been postponed, each with its postponed hash fields. */
-type Keys = Map<string, Set<string> | null>;
+type Keys = LargeMap<string, Fields>;
+type Fields = LargeMap<string, true>;
+
+/** Shared by all keys without such fields, and never changed. */
+const NO_FIELDS: Fields = new LargeMap();
 
 export class PostponedExpiries {
   readonly #until: number;
@@ -95,8 +95,8 @@ export class PostponedExpiries {
   *release(offset: number): Generator<ReadCommand> {
     const low = String(SHIFT_MS);
     for (const [database, keys] of this.#databases) {
-      for (const [key, fields] of keys)
-        for (const some of inGroups(fields ?? [], RELEASE_BATCH_SIZE))
+      for (const key of keys.keys())
+        for (const some of inGroups(keys.get(key)?.keys() ?? [], RELEASE_BATCH_SIZE))
           yield {
             args: ['EVAL', RELEASE, '1', key, low, String(SHIFT_MS + FIELDS_UNTIL - 1), ...some],
             database,
@@ -120,28 +120,24 @@ export class PostponedExpiries {
   /** Yields the commands that restore the expiry times after an aborted replay. */
   *abandon(): Generator<ReadCommand> {
     for (const [database, keys] of [...this.#takenBefore, ...this.#taken].reverse())
-      for (const [key, fields] of keys) this.#track(database, key, fields ?? []);
+      keys.forEach((fields, key) => this.#track(database, key, fields.keys()));
     yield* this.release(0);
   }
 
   #keysOf(database: number): Keys {
-    const keys: Keys = this.#databases.get(database) ?? new Map();
+    const keys: Keys = this.#databases.get(database) ?? new LargeMap();
     this.#databases.set(database, keys);
     return keys;
   }
 
-  /** Tracks a key and its fields. Returns false if `HELD_MAX` is reached. */
-  #track(database: number, key: string, fields: Iterable<string>): boolean {
+  #track(database: number, key: string, fields: Iterable<string>): void {
     const keys = this.#keysOf(database);
-    if (keys.size === HELD_MAX) return false;
-    let known = keys.get(key) ?? null;
+    let known = keys.get(key) ?? NO_FIELDS;
     for (const field of fields) {
-      known ??= new Set();
-      if (known.size === HELD_MAX) return false;
-      known.add(field);
+      if (known === NO_FIELDS) known = new LargeMap();
+      known.set(field, true);
     }
     keys.set(key, known);
-    return true;
   }
 
   /**
@@ -153,15 +149,17 @@ export class PostponedExpiries {
     const [, key = '', other = ''] = command.args;
     const keys = this.#keysOf(from);
     if (name === 'DEL' || name === 'UNLINK') {
+      const deleted: Keys = new LargeMap();
       for (const each of command.args.slice(1)) {
-        const fields = keys.get(each) ?? null;
-        if (keys.delete(each)) this.#taken.push([from, new Map([[each, fields]])]);
+        const fields = keys.get(each) ?? NO_FIELDS;
+        if (keys.delete(each)) deleted.set(each, fields);
       }
+      if (deleted.size > 0) this.#taken.push([from, deleted]);
     } else if (name === 'SWAPDB') {
       this.#taken.push([from, keys], [to, this.#keysOf(to)]);
       this.#databases.set(from, this.#keysOf(to)).set(to, keys);
-    } else if (/^(?:RENAME|RENAMENX|COPY|MOVE)$/.test(name) && keys.has(key))
-      this.#track(to, name === 'MOVE' ? key : other, keys.get(key) ?? []);
+    } else if (/^(?:RENAME|RENAMENX|COPY|MOVE)$/.test(name) && keys.get(key) !== undefined)
+      this.#track(to, name === 'MOVE' ? key : other, keys.get(key)?.keys() ?? []);
   }
 
   #postponed(name: string, given: Command, database: number): Command {
@@ -177,9 +175,8 @@ export class PostponedExpiries {
     const keys = name === 'MSETEX' ? everyOther(args.slice(2, 2 + 2 * Number(args[1]))) : args.slice(1, 2);
     const listed = ofFields ? args.slice(find(args, 'FIELDS', 2) + 2) : [];
     const fields = name === 'HSETEX' ? everyOther(listed) : listed;
-    return keys.every((key) => this.#track(database, key, fields))
-      ? args.with(at, String(deadline + SHIFT_MS))
-      : args;
+    for (const key of keys) this.#track(database, key, fields);
+    return args.with(at, String(deadline + SHIFT_MS));
   }
 }
 
@@ -211,6 +208,7 @@ function everyOther(words: Command): Command {
 }
 
 function* inGroups(words: Iterable<string>, size: number): Generator<Command> {
-  const all = [...words];
-  for (let at = 0; at < all.length; at += size) yield all.slice(at, at + size);
+  const group: string[] = [];
+  for (const word of words) if (group.push(word) === size) yield group.splice(0);
+  if (group.length > 0) yield group;
 }

@@ -1,7 +1,9 @@
 import { beforeEach, expect, test, vi } from 'vitest';
+import { V8_LIMITS } from '../../store/base/v8-limits.ts';
 import { ClientMemory, type MemoryHolder } from '../client-memory.ts';
 import { BACKPRESSURE, REPLIED, writeCopiedReply } from '../engine/outcome.ts';
 import { reportOutcome, type Request } from '../engine/request.ts';
+import { subscriptionBytes } from '../pubsub/subscriptions.ts';
 import { encode as encodeReply } from '../transactions/split-replies.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
@@ -245,4 +247,10 @@ test('clients that keep reading large replies get them all, however low the memo
     }),
   );
   expect(memory.evicted).toBe(0);
+});
+
+test('a node with any amount of memory admits no more subscriptions than a Map can hold', () => {
+  const [unlimited, bytes] = [new ClientMemory(), subscriptionBytes('channels', '')];
+  unlimited.countState(V8_LIMITS.mapEntries * bytes);
+  expect(unlimited.stateRejection(bytes, 'more subscriptions')).toMatch(/^OOM/);
 });

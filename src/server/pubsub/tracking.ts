@@ -31,6 +31,7 @@
  * remember the keys that they read before they run ({@link Tracker.following}). The store is watched only
  * while there are such connections.
  */
+import { LargeMap } from '../../store/base/large-map.ts';
 import { atCallbackEnd } from '../../transport/callback-end.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
 import { type DataCommand, keysOf, runCommand } from '../../store/command.ts';
@@ -221,10 +222,10 @@ interface Broadcast {
   readonly prefix: string;
   readonly trackers: Set<Tracker>;
   /**
-   * Keys changed since the last invalidations, and the client that changed them; `null` for several clients,
+   * Keys changed since the last invalidations, and the client that changed them; false for several clients,
    * or for one without NOLOOP.
    */
-  readonly changed: Map<string, Tracker | null>;
+  readonly changed: LargeMap<string, Tracker | false>;
 }
 
 export class Tracking {
@@ -311,7 +312,11 @@ export class Tracking {
     for (const prefix of prefixes.length === 0 ? [''] : prefixes) {
       if (!own.prefixes.has(prefix)) own.bytes += prefixBytes([prefix]);
       own.prefixes.add(prefix);
-      const broadcast = this.#prefixes.get(prefix) ?? { prefix, trackers: new Set(), changed: new Map() };
+      const broadcast = this.#prefixes.get(prefix) ?? {
+        prefix,
+        trackers: new Set(),
+        changed: new LargeMap(),
+      };
       broadcast.trackers.add(own);
       this.#prefixes.set(prefix, broadcast);
       this.#prefixIndex.add(prefix, broadcast);
@@ -453,8 +458,8 @@ export class Tracking {
     // Once for all changes that one turn of the event loop has applied.
     if (changed.size === 0 && this.#dueBroadcasts.push(broadcast) === 1)
       atCallbackEnd(() => this.#broadcast());
-    const before = changed.get(key);
-    changed.set(key, before === undefined || before === this.writer ? this.writer : null);
+    const writer = this.writer ?? false;
+    changed.set(key, (changed.get(key) ?? writer) === writer ? writer : false);
     return false;
   };
 

@@ -41,6 +41,15 @@ export class LargeMap<Key, Value extends object | string | number | boolean> {
     for (const part of this.#parts) part.forEach(visit);
   }
 
+  *keys(): IterableIterator<Key> {
+    for (const part of this.#parts) yield* part.keys();
+  }
+
+  clear(): void {
+    this.#parts.length = 0;
+    this.#size = 0;
+  }
+
   /** Returns the inner `Map` that has the key, or else the first one that is not full. */
   #partFor(key: Key): Map<Key, Value> {
     const parts = this.#parts;
