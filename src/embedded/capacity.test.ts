@@ -42,11 +42,11 @@ test('a batch does not evict a counter that it increments', async () => {
   expect(Object.fromEntries(store)).toEqual({ n: '6', b: '1' });
 });
 
-test('the LRU and LFU eviction order stays exact when the keys are spread over several internal Maps', () => {
+test('the LRU and LFU eviction order is exact', () => {
   const steps = fc.array(fc.tuple(fc.nat(6).map(String), fc.nat(4)), { size: 'medium' });
   fc.assert(
     fc.property(fc.constantFrom(0, 1), steps, (step, all) => {
-      const order = new UseOrder(step, 2);
+      const order = new UseOrder(step);
       const model = new Map<string, number>();
       for (const [key, kind] of all) {
         const uses = model.get(key) ?? 0;

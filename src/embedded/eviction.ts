@@ -1,10 +1,9 @@
 /** The order in which entries are evicted. */
+import { PartitionedMap } from '../store/base/partitioned-map.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import type { Eviction } from './options.ts';
 import { allKeys } from './scan.ts';
 
-/** A V8 `Map` holds at most 2^24 keys, including deleted ones, and throws before it reclaims those. */
-const MAP_KEYS_MAX: number = 2 ** 22;
 /** Number of random keys to sample before searching all keys for one that may be evicted. */
 const SAMPLES_MAX = 1000;
 
@@ -62,7 +61,8 @@ function randomKey(machine: StateMachine, spared: ReadonlySet<string>): string |
     const key = machine.sampleKeys('all', 1, Math.random)[0]?.key;
     if (key !== undefined && !spared.has(key)) return key;
   }
-  return allKeys(machine).find((key) => !spared.has(key) && !machine.isPinned(key));
+  for (const key of allKeys(machine)) if (!spared.has(key) && !machine.isPinned(key)) return key;
+  return undefined;
 }
 
 function firstToExpire(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
@@ -90,22 +90,20 @@ class Link {
  */
 export class UseOrder implements EvictionOrder {
   readonly #step: number;
-  readonly #mapKeysMax: number;
-  #maps: Map<string, Link>[] = [];
+  #links = new PartitionedMap<Link>();
   #ring = new Link('');
   /** The last link for each use count. */
   readonly #lasts = new Map<number, Link>();
 
   /** `step`: the increment of the use count per use: 0 for LRU, 1 for LFU. */
-  constructor(step: 0 | 1, mapKeysMax: number = MAP_KEYS_MAX) {
+  constructor(step: 0 | 1) {
     this.#step = step;
-    this.#mapKeysMax = mapKeysMax;
   }
 
   used(key: string): void {
-    let link = this.#find(key);
+    let link = this.#links.get(key);
     let before = this.#ring;
-    if (link === undefined) link = this.#add(key);
+    if (link === undefined) this.#links.add(key, (link = new Link(key)));
     else {
       this.#unlink(link);
       before = this.#lasts.get(link.uses) ?? link.before;
@@ -119,14 +117,14 @@ export class UseOrder implements EvictionOrder {
   }
 
   gone(key: string): void {
-    const link = this.#find(key);
+    const link = this.#links.get(key);
     if (link === undefined) return;
     this.#unlink(link);
-    for (const map of this.#maps) map.delete(key);
+    this.#links.delete(key);
   }
 
   cleared(): void {
-    this.#maps = [];
+    this.#links = new PartitionedMap();
     this.#ring = new Link('');
     this.#lasts.clear();
   }
@@ -135,25 +133,6 @@ export class UseOrder implements EvictionOrder {
     for (let link = this.#ring.after; link !== this.#ring; link = link.after)
       if (!spared.has(link.key)) return link.key;
     return undefined;
-  }
-
-  #find(key: string): Link | undefined {
-    for (const map of this.#maps) {
-      const link = map.get(key);
-      if (link !== undefined) return link;
-    }
-    return undefined;
-  }
-
-  #add(key: string): Link {
-    const link = new Link(key);
-    for (const map of this.#maps) {
-      if (map.size >= this.#mapKeysMax) continue;
-      map.set(key, link);
-      return link;
-    }
-    this.#maps.push(new Map([[key, link]]));
-    return link;
   }
 
   #unlink(link: Link): void {

@@ -5,6 +5,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { BUCKET_COUNT } from '../store/keyspace/entry-table.ts';
 import { orderByBytes } from '../store/base/sort-by-bytes.ts';
 import { Tree } from '../store/base/tree.ts';
+import { V8_LIMITS } from '../store/base/v8-limits.ts';
 import { isString, type Value } from '../store/types/value.ts';
 import type { Range, RangeOptions } from '../common/range.ts';
 
@@ -100,10 +101,13 @@ export class KeyIndex {
 
   #build(): Tree<Readonly<Entry>> {
     const entries: Readonly<Entry>[] = [];
-    for (let shard = 0; shard < BUCKET_COUNT; shard++)
-      for (const entry of this.#machine.entriesOf(shard)) entries.push(entry);
+    let bucket = 0;
+    while (bucket < BUCKET_COUNT && entries.length < V8_LIMITS.arrayLength)
+      for (const entry of this.#machine.entriesOf(bucket++)) entries.push(entry);
     const keys = new Tree(byKey);
     for (const at of orderByBytes(entries.map(({ key }) => key))) keys.push(entries[at] as Entry);
+    // The entries that do not fit into one array are inserted one by one, which is slower.
+    while (bucket < BUCKET_COUNT) for (const entry of this.#machine.entriesOf(bucket++)) keys.put(entry);
     return keys;
   }
 
@@ -135,12 +139,14 @@ export function* scanUnordered(
   }
 }
 
-/** Returns all keys in no order, including expired keys that were not removed yet. */
-export function allKeys(machine: StateMachine): string[] {
+/** Yields all keys in no order, including expired keys that were not removed yet. */
+export function* allKeys(machine: StateMachine): IterableIterator<string> {
   const frozen = machine.freeze();
-  const keys = Array.from(frozen, ({ key }) => key);
-  frozen.close();
-  return keys;
+  try {
+    for (const { key } of frozen) yield key;
+  } finally {
+    frozen.close();
+  }
 }
 
 /** Yields the entries that match the filter, up to the limit. `strings`: skips entries of other types. */

@@ -1,12 +1,12 @@
 /** Finds the keys whose values have expired parts, such as hash fields with a TTL. */
-import { LargeMap } from '../base/large-map.ts';
+import { PartitionedMap } from '../base/partitioned-map.ts';
 import type { Value } from '../types/value.ts';
 import { ExpiryHeap, type Timed } from './expiry-heap.ts';
 
 export class PartExpiries {
   /** For each key whose value has parts with a TTL: when the first part expires. */
   readonly #heap = new ExpiryHeap();
-  readonly #timers = new LargeMap<string, Timed>();
+  readonly #timers = new PartitionedMap<Timed>();
 
   /** Number of keys whose values have a part with a TTL. */
   get size(): number {
@@ -33,7 +33,7 @@ export class PartExpiries {
     let timed = this.#timers.get(key);
     if (timed === undefined) {
       timed = { expiresAt: 0, timer: null };
-      this.#timers.set(key, timed);
+      this.#timers.add(key, timed);
     }
     this.#heap.set(key, timed, first);
   }
