@@ -84,6 +84,10 @@ export const FORMAT_OF = {
   packingByTotalSize: 10,
   /** No member is aborted by unused parts of V8's pages, so the leader need not count them. */
   heapHeadroom: 10,
+  /**
+   * The budget of a request limits the list positions, pending entries and keys of a slot that it collects.
+   */
+  boundedMatches: 10,
   /** INCREX. */
   boundedIncrements: 10,
   /** XNACK. RESTORE keeps entries released, and a delivery count stays at its maximum. */

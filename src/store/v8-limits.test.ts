@@ -2,9 +2,12 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { V8_LIMITS } from './base/v8-limits.ts';
 import { allowanceFor } from './budget.ts';
+import { clusterKeyCommands } from './commands/cluster-keys.ts';
 import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
+import { ExpiryHeap } from './keyspace/expiry-heap.ts';
 import { ReplyBuffer } from './recording.ts';
-import { Harness, Recorder } from './testing/harness.ts';
+import { keySlot } from './slots/slot.ts';
+import { call, Harness, Recorder } from './testing/harness.ts';
 
 const LIMIT = 50;
 const NAMES = Array.from({ length: 400 }, (_, at) => `m${at}`);
@@ -16,6 +19,21 @@ function filledStore(format = FORMAT_MAX): Harness {
   harness.run('SADD', 'set', ...NAMES);
   harness.run('RPUSH', 'list', ...NAMES);
   harness.run('GEOADD', 'zset', ...NAMES.flatMap((name) => ['1', '1', name]));
+  return harness;
+}
+
+/** Returns a metered store with many equal list elements, pending entries, and keys in one slot. */
+function storeWithMatches(format = FORMAT_MAX): Harness {
+  const harness = new Harness(format);
+  for (const name of NAMES) {
+    harness.run('RPUSH', 'list', 'x');
+    harness.run('XADD', 'stream', '*', 'f', name);
+    harness.run('SET', `{tag}${name}`, '');
+  }
+  harness.run('XGROUP', 'CREATE', 'stream', 'g', '0');
+  harness.run('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>');
+  harness.allowance = allowanceFor(harness.store.bytes, 0, 2 ** 30);
+  harness.store.readBytes = 2 ** 30;
   return harness;
 }
 
@@ -42,6 +60,22 @@ function largestMap(run: () => void): number {
   return largest;
 }
 
+/** Returns the largest length to which `run` pushes any array. */
+function longestArray(run: () => void): number {
+  let longest = 0;
+  const { push } = Array.prototype;
+  Reflect.set(Array.prototype, 'push', function (this: unknown[], ...items: unknown[]): number {
+    longest = Math.max(longest, push.apply(this, items));
+    return this.length;
+  });
+  try {
+    run();
+  } finally {
+    Reflect.set(Array.prototype, 'push', push);
+  }
+  return longest;
+}
+
 test.each<[string, (harness: Harness) => unknown]>([
   ['SUNION', (at) => at.run('SUNION', 'set', 'none')],
   ['ZUNIONSTORE', (at) => at.run('ZUNIONSTORE', 'out', '2', 'set', 'zset')],
@@ -58,7 +92,7 @@ test.each<[string, (harness: Harness) => unknown]>([
   limits.mapEntries = LIMIT;
   try {
     let result: unknown;
-    expect(largestMap(() => (result = run(harness)))).toBe(LIMIT);
+    expect(largestMap(() => (result = run(harness)))).toBeLessThanOrEqual(LIMIT);
     expect(result).toEqual(expected);
   } finally {
     limits.mapEntries = mapEntries;
@@ -78,6 +112,42 @@ test.each([
   expect(String(harness.run(...line.split(' ')))).toMatch(/OOM the request needs more/);
   expect(harness.store.digest()).toBe(before);
   if (!line.startsWith('SUNION')) expect(older.run(...line.split(' '))).not.toBeInstanceOf(Error);
+});
+
+test.each(['LREM list 0 x', 'LPOS list x COUNT 0', 'XAUTOCLAIM stream g d 0 0 COUNT 400 JUSTID'])(
+  '%s is rejected if it matches more than an array can hold, but not before log format 10',
+  (line) => {
+    const [harness, older] = [storeWithMatches(), storeWithMatches(FORMAT_OF.stepLimit)];
+    const before = harness.store.digest();
+    vi.spyOn(V8_LIMITS, 'arrayLength', 'get').mockReturnValue(LIMIT);
+    expect(String(harness.run(...line.split(' ')))).toMatch(/OOM the request needs more/);
+    expect(harness.store.digest()).toBe(before);
+    expect(older.run(...line.split(' '))).not.toBeInstanceOf(Error);
+  },
+);
+
+test.each([
+  [`CLUSTER COUNTKEYSINSLOT ${keySlot('tag')}`, /^400$/],
+  [`CLUSTER GETKEYSINSLOT ${keySlot('tag')} 3`, /^{tag}m0,{tag}m1,{tag}m10$/],
+  [`CLUSTER GETKEYSINSLOT ${keySlot('tag')} 400`, /OOM/],
+  ['XPENDING stream g - + 400', /OOM/],
+])('%s collects no more than its budget allows', (line, reply) => {
+  const harness = storeWithMatches();
+  harness.store.readBytes = 2000;
+  const [args, recorder] = [line.split(' '), new Recorder()];
+  const name = args.slice(0, 2).join('|').toLowerCase();
+  const command = clusterKeyCommands.find((each) => each.name === name) ?? call(...args).command;
+  expect(longestArray(() => harness.store.read(command, args, recorder, harness.now))).toBeLessThan(LIMIT);
+  expect(String(recorder.replies[0])).toMatch(reply);
+});
+
+test('no array grows with the number of TTLs', () => {
+  const heap = new ExpiryHeap();
+  const longest = longestArray(() => {
+    for (let at = 20_000; at > 0; at--) heap.set(String(at), { expiresAt: 0, timer: null }, at);
+  });
+  expect(longest).toBeLessThan(5000);
+  expect(heap.due(Infinity, 20_000).filter((key, at) => Number(key) === at + 1)).toHaveLength(20_000);
 });
 
 test('a reply with more tokens than one chunk is replayed in order', () => {

@@ -16,7 +16,7 @@ import { replyFields, replyStrings, type ReplyWriter } from '../reply.ts';
 import { hasArity } from '../arity.ts';
 import { times, wholeKeyspace, withPattern } from '../estimate.ts';
 import { someKeys } from '../scripts/costs.ts';
-import { meter } from '../base/meter.ts';
+import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import type { Entry } from '../keyspace/entry.ts';
 
 const shared = {
@@ -42,7 +42,9 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
     run(context, args, reply) {
       const slot = clampedArgument(args[2]);
       if (slot < 0 || slot >= SLOTS) rejectWith('ERR Invalid slot');
-      reply.integer(keysIn(context, slot, Infinity).length);
+      let count = 0;
+      for (const { length } of keysByBucket(context, slot)) count += length;
+      reply.integer(count);
     },
   },
   {
@@ -176,13 +178,31 @@ function slotStatistics(
 }
 
 /** Returns the first `max` keys of a slot, in sorted order. */
-function keysIn({ keyspace, shard, now }: Context, slot: number, max: number): string[] {
-  if (!shard.owns(slot)) return [];
+function keysIn(context: Context, slot: number, max: number): string[] {
   const keys: string[] = [];
-  for (let shard = 0; shard < BUCKET_COUNT; shard++)
-    for (const entry of entriesOf(keyspace, shard))
-      if (!isExpired(entry, now) && keySlot(entry.key) === slot) keys.push(entry.key);
+  let bytes = 0;
+  for (const found of keysByBucket(context, slot)) {
+    for (const key of found) {
+      keys.push(key);
+      bytes += OBJECT_BYTES + key.length;
+    }
+    // With a hash tag, one slot can hold all keys, and their names need not fit into the heap.
+    if (keys.length > 2 * max)
+      for (const { length } of keys.sort().splice(max)) bytes -= OBJECT_BYTES + length;
+    if (context.format >= FORMAT_OF.boundedMatches) meter.require(bytes);
+  }
   return keys.sort().slice(0, max);
+}
+
+/** Yields the keys of a slot in each bucket. Their order within a bucket differs between nodes. */
+function* keysByBucket({ keyspace, shard, now }: Context, slot: number): Generator<string[]> {
+  if (!shard.owns(slot)) return;
+  for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) {
+    const keys: string[] = [];
+    for (const entry of entriesOf(keyspace, bucket))
+      if (!isExpired(entry, now) && keySlot(entry.key) === slot) keys.push(entry.key);
+    if (keys.length > 0) yield keys;
+  }
 }
 
 function entriesOf({ table }: Context['keyspace'], bucket: number): Iterable<Entry> {

@@ -1,12 +1,14 @@
 /** Commands for a single list. Pops and moves are in `list-pops.ts` and `list-moves.ts`. */
 import type { DataCommand, Run } from '../command.ts';
-import { changeAs, entryAs, readAs } from '../context.ts';
+import { changeAs, type Context, entryAs, readAs } from '../context.ts';
 import { INDEX_OUT_OF_RANGE, NO_SUCH_KEY, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import { clampInteger, type Integer } from '../base/integer.ts';
+import { meter } from '../base/meter.ts';
+import { V8_LIMITS } from '../base/v8-limits.ts';
 import { replyIntegerOrNull } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
-import { type End, List } from '../types/list.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { type End, List, type Search } from '../types/list.ts';
+import { followsRedis8, FORMAT_OF } from '../entry-format.ts';
 import { requireNegatable } from './elements.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -112,6 +114,17 @@ const runLinsert: Run = (context, args, reply) => {
   reply.integer(list.size);
 };
 
+/** Aborts a metered request that finds more positions than an array can hold. */
+function positionsIn({ format }: Context, list: List | undefined, element: string, search: Search): number[] {
+  if (list === undefined) return [];
+  const { arrayLength } = V8_LIMITS;
+  if (list.size <= arrayLength || format < FORMAT_OF.boundedMatches || meter.left === Infinity)
+    return list.positionsOf(element, search);
+  const found = list.positionsOf(element, { ...search, max: Math.min(search.max, arrayLength + 1) });
+  meter.requireLength(found.length);
+  return found;
+}
+
 const runLrem: Run = (context, args, reply) => {
   const [, key = '', amount = '', element = ''] = args;
   const count = integerArgument(amount);
@@ -119,7 +132,7 @@ const runLrem: Run = (context, args, reply) => {
   const entry = entryAs(context, key, List);
   const from = count < 0 ? 'tail' : 'head';
   const max = Math.abs(clampInteger(count)) || Infinity;
-  const found = entry?.value.positionsOf(element, { from, skipped: 0, max, depth: Infinity }) ?? [];
+  const found = positionsIn(context, entry?.value, element, { from, skipped: 0, max, depth: Infinity });
   if (entry !== undefined && found.length > 0) {
     context.keyspace.change(key, entry);
     entry.value.deleteAll(from === 'head' ? found : found.reverse());
@@ -168,7 +181,7 @@ const runLpos: Run = (context, args, reply) => {
   const { rank, count, depth } = options;
   const from = rank < 0 ? 'tail' : 'head';
   const max = count === null ? 1 : count || Infinity;
-  const found = list?.positionsOf(element, { from, skipped: Math.abs(rank) - 1, max, depth }) ?? [];
+  const found = positionsIn(context, list, element, { from, skipped: Math.abs(rank) - 1, max, depth });
   if (count === null) return replyIntegerOrNull(reply, found[0] ?? null);
   reply.array(found.length);
   for (const position of found) reply.integer(position);

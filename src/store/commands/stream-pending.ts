@@ -1,4 +1,5 @@
 /** XPENDING, XCLAIM and XAUTOCLAIM: list unacknowledged entries, and reassign them to another consumer. */
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { cString } from '../base/c-string.ts';
 import type { DataCommand, Run } from '../command.ts';
 import { clockTimeOf, type Context, entryAs, readAs } from '../context.ts';
@@ -23,7 +24,7 @@ import { INVALID_ID, noKeyOrGroup, parseBound, parseRange, type Range } from './
 import { recordConsumerSeen } from './stream-groups.ts';
 import type { StreamEntry } from '../types/stream-entries.ts';
 import { replyEntry, replyId } from './stream-replies.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF } from '../entry-format.ts';
 import { limitedBy } from '../estimate.ts';
 
 function isIdle(pending: Pending, idleMin: number, now: number): boolean {
@@ -69,7 +70,7 @@ function replySummary(context: Context, group: StreamGroup, reply: ReplyWriter):
   payForElements(context, consumers.size);
   const busy: { readonly name: string; readonly count: number }[] = [];
   consumers.visit(0, consumers.size, ({ name, pending: { size } }) => {
-    if (size > 0) busy.push({ name, count: size });
+    if (size > 0) requireRows(context, busy.push({ name, count: size }));
   });
   reply.array(busy.length);
   for (const { name, count } of busy) {
@@ -77,6 +78,11 @@ function replySummary(context: Context, group: StreamGroup, reply: ReplyWriter):
     reply.bulk(name);
     reply.bulk(String(count));
   }
+}
+
+/** Stops a search early if its reply, which takes more than this, would exceed the budget. */
+function requireRows({ format }: Context, count: number): void {
+  if (format >= FORMAT_OF.boundedMatches) meter.require(count * (OBJECT_BYTES + SLOT_BYTES));
 }
 
 function replyPending(context: Context, group: StreamGroup, query: PendingQuery, reply: ReplyWriter): void {
@@ -88,7 +94,7 @@ function replyPending(context: Context, group: StreamGroup, query: PendingQuery,
     pending.visit(pending.rank(pendingProbe(range.from)), pending.size, (one) => {
       if (one.id > range.to) return false;
       payForElements(context, 1);
-      if (isIdle(one, idleMin, now)) found.push(one);
+      if (isIdle(one, idleMin, now)) requireRows(context, found.push(one));
       return found.length < count;
     });
   reply.array(found.length);
@@ -296,6 +302,7 @@ const runXautoclaim: Run = (context, args, reply) => {
     const pending = claim.group.pending.at(place);
     if (pending === undefined) break;
     payForElements(context, 1);
+    if (context.format >= FORMAT_OF.boundedMatches) meter.requireLength(claimed.length + gone.length);
     const { id, deliveries } = pending;
     if (!claim.stream.has(id)) {
       claim.change().acknowledge(id);
