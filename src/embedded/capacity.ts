@@ -177,8 +177,13 @@ export function freeHeapForRetry(
 }
 
 /** Throws unless the heap can temporarily hold `more` additional bytes. Evicts nothing. */
-export function checkHeapReserve({ machine: { bytes }, heap }: Parts, more: number): void {
-  if (bytes + more > heap.limit(bytes, bytes + more) + heap.reserve) throw heapFull(bytes, more);
+export function checkHeapReserve(parts: Parts, more: number): void {
+  if (more > temporaryBytesMax(parts, more)) throw heapFull(parts.machine.bytes, more);
+}
+
+/** Returns the bytes that the heap can temporarily hold. A result above `wanted` may be too low. */
+export function temporaryBytesMax({ machine: { bytes }, heap }: Parts, wanted: number): number {
+  return heap.limit(bytes, bytes + wanted) + heap.reserve - bytes;
 }
 
 export function readTooLarge(command: string, budgetBytes: number): StoreError {

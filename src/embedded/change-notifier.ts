@@ -7,6 +7,7 @@
  */
 import type { EventEmitter } from 'node:events';
 import { toText } from '../store/base/bytes.ts';
+import { LargeArray } from '../store/base/large-array.ts';
 import type { RemovalReason } from '../store/keyspace/listener.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { isString, type StringValue, textOf } from '../store/types/value.ts';
@@ -21,6 +22,9 @@ interface Replaced {
   readonly previous: StringValue | null;
   readonly reason: RemovalReason | null;
 }
+
+/** Heap of a change that waits for its delivery. */
+export const QUEUED_CHANGE_BYTES = 200;
 
 const CREATED: Replaced = { previous: null, reason: null };
 
@@ -44,7 +48,7 @@ export class ChangeNotifier {
   /** Whether a batch or transaction is being applied. Notifications are deferred until it is complete. */
   held = false;
   /** Queued notifications for the application; the first `#delivered` have been delivered. */
-  #calls: (() => void)[] = [];
+  #calls = new LargeArray<() => void>();
   #delivered = 0;
   #delivering = false;
   #ended = false;
@@ -85,6 +89,11 @@ export class ChangeNotifier {
     this.#fillOrder();
   }
 
+  /** Whether changes are queued for the application. */
+  get isWatched(): boolean {
+    return this.watchers.size > 0 || this.#emitter.listenerCount('change') > 0;
+  }
+
   /** Queues a notification, which `deliver` will deliver. */
   add(call: () => void): void {
     this.#calls.push(call);
@@ -102,7 +111,7 @@ export class ChangeNotifier {
     this.#delivering = true;
     while (this.#delivered < this.#calls.length) {
       try {
-        this.#calls[this.#delivered++]?.();
+        this.#calls.get(this.#delivered++)?.();
       } catch (error) {
         queueMicrotask(() => {
           throw error;
@@ -110,7 +119,7 @@ export class ChangeNotifier {
       }
     }
     this.#delivering = false;
-    this.#calls = [];
+    this.#calls = new LargeArray();
     this.#delivered = 0;
   }
 
@@ -129,14 +138,14 @@ export class ChangeNotifier {
   recordChanges(cause?: RemovalReason): void {
     const keys = this.#changed.length === 1 ? this.#changed : new Set(this.#changed);
     this.#changed = [];
-    const watched = this.watchers.size > 0 || this.#emitter.listenerCount('change') > 0;
+    const { isWatched } = this;
     for (const key of keys) {
       const value = this.#machine.stored(key)?.value;
       if (value === undefined) {
         this.index.changed(key);
         this.#order?.gone(key);
       } else this.#order?.used(key);
-      if (!watched) continue;
+      if (!isWatched) continue;
       const { previous: before, reason } = this.#replaced.get(key) ?? CREATED;
       const previous = before === null ? null : textOf(before);
       this.#queueChange(

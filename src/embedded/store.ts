@@ -29,6 +29,7 @@ import { callOf } from './calls.ts';
 import { checked, checkNoMore, checkNoSurplus, rejectSurplus, toArguments } from '../common/arguments.ts';
 import type { Batch } from './atomic/batch.ts';
 import type { Transaction } from './atomic/transaction.ts';
+import { temporaryBytesMax } from './capacity.ts';
 import { ChangeNotifier } from './change-notifier.ts';
 import { clockOf } from './clock.ts';
 import { Core } from './core.ts';
@@ -621,7 +622,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   /**
    * Writes all current entries in a format of another program. Rejects with `INVALID_ARGUMENT` if the format
    * can't represent an entry. `sorted`: writes the entries in the order of their keys, for human readers.
-   * Sorting blocks the event loop.
+   * Sorting blocks the event loop, and rejects with `MEMORY` if the heap has no room for it.
    */
   async export(
     file: string,
@@ -630,7 +631,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   ): Promise<SnapshotInfo> {
     const { sorted = false } = checked('export', options, ['sorted']);
     this.#writer.check();
-    return exportFile(this.#machine, this.#now(), file, format, sorted);
+    const sortingBytes = sorted ? temporaryBytesMax(this.#parts, this.#machine.bytes) : null;
+    return exportFile(this.#machine, this.#now(), file, format, sortingBytes);
   }
 
   /** Returns the statistics of the store. */

@@ -3,7 +3,8 @@
  * it.
  */
 import { toBuffer, toText } from '../store/base/bytes.ts';
-import { CommandError } from '../files/errors.ts';
+import { V8_LIMITS } from '../store/base/v8-limits.ts';
+import { CommandError, StoreError } from '../files/errors.ts';
 import { TreeReply } from '../store/tree-reply.ts';
 import type { Strings, Value } from '../common/value.ts';
 
@@ -12,6 +13,8 @@ export class ValueReply extends TreeReply<Value> {
   readonly #command: string;
   readonly #strings: Strings;
   #result: Value = null;
+  /** Reported only at the end, because an exception would leave the store in the middle of a reply. */
+  #isTooLong = false;
 
   constructor(command: string, strings: Strings) {
     super();
@@ -26,6 +29,11 @@ export class ValueReply extends TreeReply<Value> {
 
   /** Returns the complete reply. An error reply is thrown. */
   result(): Value {
+    if (this.#isTooLong)
+      throw new StoreError(
+        'MEMORY',
+        `the reply to ${this.#command} has more elements than an array or a Map can hold; read less in one call`,
+      );
     if (this.#result instanceof CommandError) throw this.#result;
     return this.#result;
   }
@@ -52,9 +60,23 @@ export class ValueReply extends TreeReply<Value> {
     this.#result = reply;
   }
 
+  protected override begin(length: number, isMap: boolean): void {
+    if (length > V8_LIMITS.arrayLength) this.#isTooLong = true;
+    else super.begin(length, isMap);
+  }
+
+  protected override add(value: Value): void {
+    if (!this.#isTooLong) super.add(value);
+  }
+
   protected mapOf(items: readonly Value[]): Value {
     const map = new Map<Value, Value>();
-    for (let at = 0; at + 1 < items.length; at += 2) map.set(items[at] ?? null, items[at + 1] ?? null);
+    try {
+      for (let at = 0; at + 1 < items.length; at += 2) map.set(items[at] ?? null, items[at + 1] ?? null);
+    } catch {
+      // The size at which a Map is full depends on the version of Node.
+      this.#isTooLong = true;
+    }
     return map;
   }
 }

@@ -21,6 +21,7 @@ import { StoreError, type StoreErrorCode } from '../files/errors.ts';
 import {
   allowanceOf,
   checkCapacity,
+  checkHeapReserve,
   freeBytesFor,
   freeHeap,
   freeEntries,
@@ -29,6 +30,8 @@ import {
   freeHeapForRetry,
   trimBytes,
 } from './capacity.ts';
+import { QUEUED_CHANGE_BYTES } from './change-notifier.ts';
+import { REQUEST_BYTES_MIN } from '../store/budget.ts';
 import { expire, expireDue } from './expiry.ts';
 import { LeaseTimer } from './lease-timer.ts';
 import { versionFor } from './log-version.ts';
@@ -328,7 +331,7 @@ export class Writer {
    * that decides which of their keys have expired.
    */
   apply(given: readonly Operation[], at: number = this.#parts.now()): Promise<BatchResult> {
-    const { settings, notifier, recent } = this.#parts;
+    const { settings } = this.#parts;
     const bytes = this.#measure(given);
     if (given.length > 0) this.#begin(at);
     else this.check();
@@ -343,9 +346,36 @@ export class Writer {
         checkCapacity(this.#parts, given);
       }
     }
+    const deleted = this.#applyChecked(operations, operations !== given);
+    const result = { successful: given.length, failed: 0, deleted };
+    return this.durable.then(() => result);
+  }
+
+  /**
+   * Like `apply`, for deletions that may be too many to hold in memory. Each call of `deletions` lists them
+   * again.
+   */
+  async applyDeletions(deletions: () => Iterable<Operation>): Promise<void> {
+    const parts = this.#parts;
+    if (parts.notifier.isWatched) {
+      let bytes = 0;
+      for (const _ of deletions()) bytes += QUEUED_CHANGE_BYTES;
+      if (bytes > REQUEST_BYTES_MIN) checkHeapReserve(parts, bytes);
+    }
+    if (this.#measure(deletions()) === 0) this.check();
+    else {
+      this.#begin(parts.now());
+      this.#applyChecked(deletions(), false);
+    }
+    await this.durable;
+  }
+
+  /** Returns the number of keys that were deleted. */
+  #applyChecked(operations: Iterable<Operation>, hadDryRun: boolean): number {
+    const { notifier, recent } = this.#parts;
     let deleted = 0;
     notifier.held = true;
-    this.#dryRunPassed = operations !== given;
+    this.#dryRunPassed = hadDryRun;
     try {
       for (const operation of operations) {
         if (!isPut(operation)) {
@@ -361,12 +391,11 @@ export class Writer {
       this.#dryRunPassed = false;
     }
     notifier.wrote();
-    const result = { successful: given.length, failed: 0, deleted };
-    return this.durable.then(() => result);
+    return deleted;
   }
 
   /** Returns the bytes of the operations. Throws if one of them, or their sum, is beyond a limit. */
-  #measure(operations: readonly Operation[]): number {
+  #measure(operations: Iterable<Operation>): number {
     const { settings, journal } = this.#parts;
     const { maxKeySize, maxValueSize } = settings;
     let bytes = 0;

@@ -7,6 +7,8 @@ import { encoderOf } from '../formats/formats.ts';
 import { delimiterNamed, type Encoder, type Entry, type Format, Unrepresentable } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { toText } from '../store/base/bytes.ts';
+import { stringBytes } from '../store/base/meter.ts';
+import { V8_LIMITS } from '../store/base/v8-limits.ts';
 import { VERSION, VERSION_FIELD_EXPIRY } from '../store/rdb/kinds.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
@@ -18,6 +20,10 @@ import { StoreError } from './errors.ts';
 import { checkFormat } from './load-source.ts';
 import { nullIfMissing } from '../wal/errors.ts';
 
+type KeyEntry = Exclude<Entry, { kind: 'library' }>;
+
+/** Heap of an entry while it is sorted, without its key and value. */
+const SORTED_ENTRY_BYTES = 104;
 const CHUNK_BYTES: number = 1024 * 1024;
 /** Entries to encode per turn of the event loop, which takes a few milliseconds. */
 const ENTRIES_PER_TURN = 500;
@@ -100,15 +106,15 @@ export async function writeEntries(
 
 /**
  * Writes the current function libraries and keys of the store into a file, regardless of later writes. `now`:
- * time in ms since 1970 that decides which entries have expired. `sorted`: sorts keys by their bytes, as Go
- * writes its maps.
+ * time in ms since 1970 that decides which entries have expired. `sortingBytes`: the memory for sorting
+ * the keys by their bytes, as Go writes its maps; null leaves them unsorted.
  */
 export async function exportFile(
   machine: StateMachine,
   now: number,
   file: string,
   format: Format,
-  sorted: boolean,
+  sortingBytes: number | null,
 ): Promise<{ entries: number; path: string; bytes: number }> {
   checkFormat(format);
   const libraries = [...machine.meta.entries('libraries').values()];
@@ -119,8 +125,11 @@ export async function exportFile(
   const frozen = machine.freeze();
   try {
     const sink = await FileSink.open(file);
-    const all = entriesOf(libraries, frozen, now);
-    const written = await writeEntries(sink, encoder, sorted ? inOrder(all) : all, (refused) => {
+    const all =
+      sortingBytes === null
+        ? entriesOf(libraries, frozen, now)
+        : inOrder(libraries, frozen, now, sortingBytes);
+    const written = await writeEntries(sink, encoder, all, (refused) => {
       const what = `${file}: ${format} can't represent ${refused.message}`;
       throw new StoreError('INVALID_ARGUMENT', what, refused);
     });
@@ -142,31 +151,50 @@ export function* entriesOf(
   now: number,
 ): Generator<Entry, void, void> {
   for (const code of libraries) yield { kind: 'library', code };
-  for (const { database, key, image } of frozen) {
-    if (isExpired(image, now) || typeOf(image.value) === 'lock') continue;
-    const expiresAt = image.expiresAt === 0 ? null : image.expiresAt;
-    if (isString(image.value)) yield { kind: 'string', database, key, value: textOf(image.value), expiresAt };
-    else {
-      const dump = dumpOf(image.value, now);
-      if (dump === null)
-        throw new StoreError('INVALID_ARGUMENT', `${toText(key)}: too large to be written as one value`);
-      yield { kind: 'dump', database, key, dump, expiresAt };
-    }
+  for (const each of frozen) {
+    const entry = entryOf(each, now);
+    if (entry !== null) yield entry;
   }
+}
+
+function entryOf({ database, key, image }: FrozenKey, now: number): KeyEntry | null {
+  if (isExpired(image, now) || typeOf(image.value) === 'lock') return null;
+  const expiresAt = image.expiresAt === 0 ? null : image.expiresAt;
+  if (isString(image.value)) return { kind: 'string', database, key, value: textOf(image.value), expiresAt };
+  const dump = dumpOf(image.value, now);
+  if (dump === null)
+    throw new StoreError('INVALID_ARGUMENT', `${toText(key)}: too large to be written as one value`);
+  return { kind: 'dump', database, key, dump, expiresAt };
 }
 
 /**
  * Sorts only when the first entry is requested, so that an error in sorting is handled like a write error,
  * which removes the file.
  */
-function* inOrder(entries: Iterable<Entry>): Generator<Entry, void, void> {
-  yield* [...entries].sort(byKey);
-}
-
-function byKey(one: Entry, other: Entry): number {
-  if (one.kind === 'library' || other.kind === 'library')
-    return Number(other.kind === 'library') - Number(one.kind === 'library');
-  return one.key < other.key ? -1 : 1;
+function* inOrder(
+  libraries: readonly string[],
+  frozen: Iterable<FrozenKey>,
+  now: number,
+  bytesMax: number,
+): Generator<Entry, void, void> {
+  const entries: KeyEntry[] = [];
+  let bytes = 0;
+  for (const each of frozen) {
+    const entry = entryOf(each, now);
+    if (entry === null) continue;
+    bytes += SORTED_ENTRY_BYTES;
+    // Only a plain string shares its memory with the store.
+    if (typeof each.image.value !== 'string')
+      bytes += stringBytes((entry.kind === 'dump' ? entry.dump : entry.value).length);
+    if (bytes > bytesMax || entries.length === V8_LIMITS.arrayLength)
+      throw new StoreError(
+        'MEMORY',
+        `only ${entries.length} of the entries can be sorted in memory; export without the option sorted`,
+      );
+    entries.push(entry);
+  }
+  yield* entriesOf(libraries, [], now);
+  yield* entries.sort((one, other) => (one.key < other.key ? -1 : 1));
 }
 
 /**

@@ -130,3 +130,23 @@ test('a read whose reply does not fit into the heap throws MEMORY', () => {
     catch ({ code, message }) { console.log(code, message.includes('--max-old-space-size')); }`;
   expect(outputOf('{}', body)).toBe('MEMORY true');
 });
+
+test('a heap that is full of tiny entries survives a sorted export and a deletion by prefix', () => {
+  const body = `
+    const codeOf = (promise) => promise.then(() => 'done', (error) => error.code);
+    for (let at = 0; store.size === at; at++) await codeOf(store.set('k:' + at, '1'));
+    const exported = await codeOf(store.export(${JSON.stringify(`${folder()}/all`)}, 'jsonl', { sorted: true }));
+    store.on('change', () => {});
+    const watched = await codeOf(store.clear({ prefix: 'k:' }));
+    store.removeAllListeners('change');
+    await store.clear({ prefix: 'k:' });
+    console.log(exported, watched, store.size);`;
+  expect(outputOf('{}', body)).toBe('MEMORY MEMORY 0');
+});
+
+test('an LRU cache of tiny entries survives the growth of its index on a full heap', () => {
+  const body = `
+    for (let at = 0; at < 700_000; at++) await store.set('k:' + at, '1');
+    console.log(store.size > 300_000);`;
+  expect(outputOf("{ eviction: 'lru' }", body, 124)).toBe('true');
+});

@@ -208,10 +208,10 @@ export class View<V, In = V> extends Keyed<V, In> {
     const { loading } = core.parts;
     for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
     if (prefix === '') return void (await core.write(() => core.execute(callOf(['FLUSHALL']), false)));
-    const deletions = [];
-    for (const { key, value } of core.visit(prefix, {}, false))
-      if (typeOf(value) !== 'lock') deletions.push(deleteOperation(key));
-    await core.writer.apply(deletions);
+    await core.writer.applyDeletions(function* () {
+      for (const { key, value } of core.visit(prefix, {}, false))
+        if (typeOf(value) !== 'lock') yield deleteOperation(key);
+    });
   }
 
   /** Sets the time to live to `ttl` milliseconds from now; resolves to whether the key existed. */
