@@ -132,8 +132,9 @@ export class Digest {
   #nextTerm(): number | null {
     const term = this.#terms.next().value;
     if (term === undefined) return null;
-    this.#add(...term);
-    return KEY_COST;
+    const [high, low, bytes = 0] = term;
+    this.#add(high, low);
+    return KEY_COST + bytes;
   }
 
   // A CRC would not do: a CRC is linear, so two keys that swap their values would cancel out in a sum.

@@ -10,8 +10,8 @@ export interface StateRecord {
   readonly body: string;
 }
 
-/** One term of a digest, which is a sum. */
-export type DigestTerm = readonly [high: number, low: number];
+/** One term of a digest, which is a sum. `bytes`: how many were hashed for it. */
+export type DigestTerm = readonly [high: number, low: number, bytes?: number];
 
 /** The counters of a store's memory: see `Databases`. */
 export interface Memory {
@@ -35,5 +35,9 @@ export interface StateKind {
 }
 
 export function digestTermOf({ body }: Pick<StateRecord, 'body'>): DigestTerm {
-  return [absorb(0x5f35_6495, body), absorb(0x4cf5_ad43, body)];
+  return [absorb(0x5f35_6495, body), absorb(0x4cf5_ad43, body), body.length];
+}
+
+export function* digestTermsOf(records: Iterable<StateRecord>): Generator<DigestTerm, void> {
+  for (const record of records) yield digestTermOf(record);
 }

@@ -4,7 +4,7 @@
  * and of the digest.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
-import { type DigestTerm, digestTermOf, type StateKind, type StateRecord } from './kind.ts';
+import { type DigestTerm, digestTermsOf, type StateKind, type StateRecord } from './kind.ts';
 
 /**
  * The keys of the tables are names, except in `scripts`, where they are SHA-1 hashes. The values of `users`
@@ -15,6 +15,12 @@ export type MetaTable = (typeof META_TABLES)[number];
 
 const RECORD_TYPE = 5;
 const RECORD_BYTES = 256;
+
+interface TableCopy {
+  readonly table: MetaTable;
+  readonly keys: readonly string[];
+  readonly texts: readonly string[];
+}
 
 export class Meta implements StateKind {
   readonly recordTypes: readonly number[] = [RECORD_TYPE];
@@ -59,7 +65,7 @@ export class Meta implements StateKind {
     const old = this.get(table, key);
     if (!removes) return () => void (old === undefined ? this.delete(table, key) : this.set(table, key, old));
     this.#copiedFor.set(table, request);
-    const [keys, texts] = [[...this.#table(table).keys()], [...this.#table(table).values()]];
+    const { keys, texts } = this.#copyOf(table);
     return () => {
       this.clear(table);
       keys.forEach((each, at) => this.set(table, each, texts[at] ?? ''));
@@ -91,20 +97,16 @@ export class Meta implements StateKind {
     return size;
   }
 
-  records(tables: readonly MetaTable[] = META_TABLES): StateRecord[] {
-    const records: StateRecord[] = [];
-    for (const table of tables) {
-      for (const [key, value] of this.#table(table)) {
-        const writer = new ByteWriter(RECORD_BYTES);
-        for (const text of [table, key, value]) writer.string(text);
-        records.push({ type: RECORD_TYPE, body: writer.view().toString('latin1') });
-      }
-    }
-    return records;
+  records(tables: readonly MetaTable[] = META_TABLES): Iterable<StateRecord> {
+    return recordsOf(tables.map((table) => this.#copyOf(table)));
   }
 
-  digest(tables: readonly MetaTable[] = META_TABLES): DigestTerm[] {
-    return this.records(tables).map(digestTermOf);
+  digest(tables: readonly MetaTable[] = META_TABLES): Iterable<DigestTerm> {
+    return digestTermsOf(this.records(tables));
+  }
+
+  #copyOf(table: MetaTable): TableCopy {
+    return { table, keys: [...this.#table(table).keys()], texts: [...this.#table(table).values()] };
   }
 
   restore(reader: ByteReader): void {
@@ -127,4 +129,14 @@ export class Meta implements StateKind {
     // All tables exist from the beginning.
     return this.#tables.get(name) as Map<string, string>;
   }
+}
+
+function* recordsOf(copies: readonly TableCopy[]): Generator<StateRecord, void> {
+  const writer = new ByteWriter(RECORD_BYTES);
+  for (const { table, keys, texts } of copies)
+    for (const [at, key] of keys.entries()) {
+      writer.truncate(0);
+      for (const text of [table, key, texts[at] ?? '']) writer.string(text);
+      yield { type: RECORD_TYPE, body: writer.view().toString('latin1') };
+    }
 }
