@@ -5,6 +5,7 @@ import { isKnownAt } from '../store/command.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../store/entry-format.ts';
+import { sha1 } from '../store/scripts/sha1.ts';
 import { callOf, dataCommands } from '../store/table.ts';
 import type { Store } from './index.ts';
 import { readJournal } from './journal.ts';
@@ -16,6 +17,18 @@ const SCRIPT = "return redis.call('SET', 'a', '2', 'IFEQ', '1')";
 
 test.each<[string, number, (store: Store) => unknown]>([
   ["Valkey's name in a script", 6, (store) => store.execute(['EVAL', "server.call('SET', 'a', '2')", 0])],
+  [
+    'more scripts than EVAL may cache',
+    10,
+    (store) => {
+      for (let at = 0; at <= 1000; at++) {
+        if (at === 900) store.execute(['EVAL_RO', 'return 500', 0]);
+        store.execute(['EVAL', `return ${at}`, 0]);
+      }
+      expect(store.execute(['SCRIPT', 'EXISTS', sha1('return 500'), sha1('return 501')])).toEqual([1, 0]);
+      return store.set('a', '2');
+    },
+  ],
   ['a new option', 6, (store) => store.execute(NEW)],
   ['a batch', 6, (store) => store.batch().execute(['JSON.SET', 'j', '$', '[]']).execute(NEW).write()],
   [

@@ -8,6 +8,9 @@ import { type DataCommand, NAME_MAX } from '../store/command.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { tooNew } from '../store/encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
+import { EVAL_SCRIPTS_MAX } from '../store/replicated/eval-scripts.ts';
+import { cachedScript, cachedScriptCount } from '../store/scripts/cache.ts';
+import { sha1OfScript } from '../store/scripts/sha1.ts';
 import { functionIndex } from '../store/scripts/function-index.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { dataCommands } from '../store/table.ts';
@@ -58,6 +61,7 @@ export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
 export function versionFor(machine: StateMachine, command: DataCommand, args: readonly string[]): number {
   const { format } = machine;
   if (format >= FORMAT_MAX) return format;
+  if (command.name === 'eval' && overfillsCache(machine, args[1] ?? '')) return FORMAT_OF.scriptEviction;
   if (command.runsScripts === true)
     return format >= VERSION_OF_ALL_COMMANDS
       ? format
@@ -68,6 +72,11 @@ export function versionFor(machine: StateMachine, command: DataCommand, args: re
   let needed: number = FORMAT_OF.redis8;
   while (needed < FORMAT_MAX && tooNew(call, needed) !== null) needed++;
   return needed;
+}
+
+function overfillsCache({ replicated, format }: StateMachine, body: string): boolean {
+  if (format >= FORMAT_OF.scriptEviction || cachedScriptCount(replicated) < EVAL_SCRIPTS_MAX) return false;
+  return cachedScript(replicated, sha1OfScript(body)) === undefined;
 }
 
 function versionOfScript(source: string, args: readonly string[]): number {
@@ -88,8 +97,12 @@ function versionOfWord(word: string, words: ReadonlySet<string>): number {
   return Math.max(versionOfCommand(word), hasNewOption ? FORMAT_OF.newerCommands : FORMAT_OF_ALL);
 }
 
-function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string): string | undefined {
-  if (name.startsWith('evalsha')) return meta.get('scripts', first.toLowerCase());
+function sourceOf(
+  { meta, replicated }: StateMachine,
+  { name }: DataCommand,
+  first: string,
+): string | undefined {
+  if (name.startsWith('evalsha')) return cachedScript(replicated, first.toLowerCase());
   if (name.startsWith('fcall')) return functionIndex(meta).functions.get(first.toLowerCase())?.library.code;
   return first;
 }

@@ -6,7 +6,8 @@
  * A write first checks size limits, then opens the entry, removes expired entries and evicts others if
  * necessary. Only then does it change anything.
  */
-import { type DataCommand, keysOf, mayGrow } from '../store/command.ts';
+import { type Call, type DataCommand, keysOf, mayGrow } from '../store/command.ts';
+import { takeScriptUses } from '../store/commands/scripts.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
 import { noReply } from '../store/reply.ts';
@@ -267,6 +268,7 @@ export class Writer {
     // Without a tick, the next one would count time from before a grant or a renewal against the lease.
     const changesLeases = command.name.startsWith('kvorum.lease|');
     if (changesLeases) this.#tick();
+    if (command.scriptBy === 'body') this.#runUpkeep(takeScriptUses(machine.replicated));
     if (!this.#dryRunPassed) this.#makeRoomToRun(command, args);
     const version = versionFor(machine, command, args);
     if (version > machine.format) this.#nextEntry(machine.time, version);
@@ -464,13 +466,17 @@ export class Writer {
     notifier.deliver();
   }
 
+  #runUpkeep(call: Call | null): void {
+    if (call === null) return;
+    this.#parts.machine.execute(call.command, call.args, noReply);
+    this.#parts.journal?.batch.addCommand(call.args);
+  }
+
   #tick(): void {
-    const { machine, journal, notifier } = this.#parts;
     const tick = this.leaseTimer.takeTick();
     if (tick === null) return;
-    machine.execute(tick.command, tick.args, noReply);
-    journal?.batch.addCommand(tick.args);
-    notifier.recordChanges();
+    this.#runUpkeep(tick);
+    this.#parts.notifier.recordChanges();
     this.leaseTimer.schedule();
   }
 

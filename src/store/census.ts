@@ -1,10 +1,11 @@
 /** Store statistics that only INFO shows. */
-import type { Databases } from './keyspace/databases.ts';
-import type { Meta } from './replicated/meta.ts';
+import type { ReplicatedState } from './replicated-state.ts';
+import { cachedScriptCount } from './scripts/cache.ts';
 import { functionIndex } from './scripts/function-index.ts';
 
 export interface Census {
   readonly scripts: number;
+  readonly evictedScripts: number;
   readonly libraries: number;
   readonly functions: number;
   /** Fields of hashes that have expired since the statistics were reset. */
@@ -13,10 +14,12 @@ export interface Census {
   readonly withExpiringFields: ReadonlyMap<number, number>;
 }
 
-export function censusOf(databases: Databases, meta: Meta): Census {
+export function censusOf(state: ReplicatedState): Census {
+  const { databases, meta, evalScripts } = state;
   const { libraries, functions } = functionIndex(meta);
   return {
-    scripts: meta.entries('scripts').size,
+    scripts: cachedScriptCount(state),
+    evictedScripts: evalScripts.evicted,
     libraries: libraries.size,
     functions: functions.size,
     expiredFields: databases.usage.expiredParts,

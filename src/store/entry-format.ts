@@ -106,6 +106,8 @@ export const FORMAT_OF = {
   layoutIndependentCharges: 10,
   /** A script needs the read permission for the TTLs of hash fields. */
   fieldTtlPermissions: 10,
+  /** The scripts that EVAL caches are limited in number. */
+  scriptEviction: 10,
 } as const;
 
 /** Newest format that this release reads. */

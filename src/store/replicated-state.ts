@@ -1,5 +1,6 @@
 /** Everything that the log replicates: the databases, and one instance of each {@link StateKind}. */
 import { Databases, type Layout } from './keyspace/databases.ts';
+import { EvalScripts } from './replicated/eval-scripts.ts';
 import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import type { StateKind } from './replicated/kind.ts';
 import { Leases } from './replicated/leases.ts';
@@ -22,6 +23,7 @@ const KINDS = {
   leases: ({ databases }: Host): Leases => new Leases(databases),
   once: (): ExactlyOnceTable => new ExactlyOnceTable(),
   transfer: ({ shard }: Host): Transfer => shard.transfer,
+  evalScripts: (): EvalScripts => new EvalScripts(),
 };
 
 type KindName = keyof typeof KINDS;

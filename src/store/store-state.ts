@@ -21,6 +21,7 @@ import type { DatabaseKey, Layout } from './keyspace/databases.ts';
 import { settings } from './replicated/settings.ts';
 import { type Census, censusOf } from './census.ts';
 import { emptyState, type ReplicatedState, StateView } from './replicated-state.ts';
+import { cachedScriptCount } from './scripts/cache.ts';
 
 /** Access statistics of a key on this node. */
 export interface KeyUse extends DatabaseKey {
@@ -114,10 +115,15 @@ export class StoreState extends StateView {
     this.databases.usage.hits = 0;
     this.databases.usage.expiredParts = 0;
     this.databases.usage.misses = 0;
+    this.replicated.evalScripts.evicted = 0;
+  }
+
+  get scriptCount(): number {
+    return cachedScriptCount(this.replicated);
   }
 
   get census(): Census {
-    return censusOf(this.databases, this.meta);
+    return censusOf(this.replicated);
   }
 
   /** Returns the value of a replicated setting, or its default if it was never set. */
@@ -364,8 +370,8 @@ export class StoreState extends StateView {
    */
   emptyForRestore(): void {
     this.#isEmptied = true;
-    const { databases, shard, meta, once } = this;
-    this.#replace({ ...emptyState(databases.layout, shard), meta, once });
+    const { databases, shard, meta, once, evalScripts } = this.replicated;
+    this.#replace({ ...emptyState(databases.layout, shard), meta, once, evalScripts });
   }
 
   /**

@@ -17,7 +17,7 @@ import { quoted } from '../recover.ts';
 import { type JsonFlag, print } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
 
-const TABLES = ['users', 'settings', 'libraries', 'scripts'] as const;
+const TABLES = ['users', 'settings', 'libraries'] as const;
 
 /** The backup to read. */
 export interface Source {
@@ -217,6 +217,7 @@ function contentsOf({ store, clusterId, time, completeUntil }: Loaded): object {
     keysWithExpiry: store.expiring,
     leases: store.leases.size,
     ...Object.fromEntries(TABLES.map((table) => [table, store.meta.entries(table).size])),
+    scripts: store.scriptCount,
   };
 }
 
@@ -254,5 +255,6 @@ function described({ store, clusterId, time, completeUntil, hint = '' }: Loaded)
     ],
     ...(leases.size === 0 ? [] : [['  leases', `${leases.size}`]]),
     ...TABLES.map((table) => [`  ${table}`, `${store.meta.entries(table).size}`]),
+    ['  scripts', `${store.scriptCount}`],
   ]);
 }

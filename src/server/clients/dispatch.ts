@@ -4,7 +4,7 @@
  */
 import { type Call, type DataCommand, keysOf, consumesSequence, mayWait } from '../../store/command.ts';
 import type { Command, LocalCommand, PureCommand } from '../commands/context.ts';
-import type { Meta } from '../../store/replicated/meta.ts';
+import type { ReplicatedState } from '../../store/replicated-state.ts';
 import { declaresNoWrites } from '../../store/scripts/no-writes.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { resolve, writeNamed } from '../commands/table.ts';
@@ -101,17 +101,17 @@ function isPaused(connection: DispatchContext, command: Command, args: readonly 
   const { port, transaction } = connection;
   const { paused } = port;
   if (paused === null) return false;
-  const { meta } = port.engine.store;
+  const { replicated } = port.engine.store;
   if (command.kind === 'transaction')
-    return paused === 'all' || (command.name === 'exec' && hasWrites(transaction.calls, meta));
+    return paused === 'all' || (command.name === 'exec' && hasWrites(transaction.calls, replicated));
   // Redirects are sent even during a pause.
   if (command.kind === 'data' && !isServed(connection, command, args)) return false;
   if (paused === 'all' || command.flags.includes('write')) return true;
-  return command.flags.includes('may_replicate') && !declaresNoWrites(meta, command, args);
+  return command.flags.includes('may_replicate') && !declaresNoWrites(replicated, command, args);
 }
 
-function hasWrites(calls: readonly Call[], meta: Meta): boolean {
-  return calls.some(({ command, args }) => command.write && !declaresNoWrites(meta, command, args));
+function hasWrites(calls: readonly Call[], state: ReplicatedState): boolean {
+  return calls.some(({ command, args }) => command.write && !declaresNoWrites(state, command, args));
 }
 
 // --- Rejected requests -------------------------------------------------------------------------------------

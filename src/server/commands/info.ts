@@ -266,6 +266,7 @@ function stats({ statistics, engine, subscriptions, tracking, memory, shards }: 
     ['expired_subkeys', engine.store.census.expiredFields],
     ['expired_keys', statistics.expiredKeys],
     ['evicted_keys', statistics.evictedKeys],
+    ['evicted_scripts', engine.store.census.evictedScripts],
     ['evicted_clients', memory.evicted],
     ['keyspace_hits', hits],
     ['keyspace_misses', misses],

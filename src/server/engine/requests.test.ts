@@ -1288,3 +1288,25 @@ test('a guard is not logged before all members know it', () => {
   commit();
   expect(client.replies).toEqual(['-ERR']);
 });
+
+test('a read-only script needs no entry, and the next entry records its use', () => {
+  const { evalScripts } = store.replicated;
+  const evaluate = (body: string): void => {
+    requests.submit('log', command(['EVAL', body, '0']));
+    timers.pass(100);
+    requests.flush();
+    commit();
+  };
+  evaluate('return 1');
+  const [sha = ''] = evalScripts.shas();
+  evaluate('return 2');
+  const stamp = evalScripts.nextStamp(0);
+  requests.submit('read', command(`EVALSHA_RO ${sha} 0`));
+  timers.pass(100);
+  requests.flush();
+  confirmReads();
+  expect([client.replies.at(-1), proposals]).toEqual([':1', []]);
+  evaluate('return 3');
+  expect(evalScripts.get(sha)?.stamp).toBeGreaterThanOrEqual(stamp);
+  expect(follower().digest()).toBe(store.digest());
+});

@@ -3,11 +3,11 @@
  * the entry is applied; see `src/store/scripts/engine.ts`. A replicated table caches scripts by SHA-1 digest,
  * so EVALSHA finds them on every node and after a restart.
  */
-import type { DataCommand, Run } from '../command.ts';
+import type { Call, DataCommand, Run } from '../command.ts';
 import { type Context, inputOf } from '../context.ts';
 import { NOT_AN_INTEGER, rejectWith } from '../errors.ts';
 import { keysCountedAt, type KeySpec } from '../key-specs.ts';
-import { rememberScript } from '../scripts/cache.ts';
+import { cachedScript, flushScripts, loadScript, useScript } from '../scripts/cache.ts';
 import type { ReplyWriter } from '../reply.ts';
 import type { CommandFinder } from '../scripts/calls.ts';
 import { type CompiledScript, engine, type Prepared } from '../scripts/engine.ts';
@@ -16,9 +16,10 @@ import { codeFor, readCounts, runFor, type ScriptRun } from '../scripts/run.ts';
 import { sha1OfScript } from '../scripts/sha1.ts';
 import { readScript } from '../scripts/shebang.ts';
 import { NO_KEYS } from './positions.ts';
-import { commandsOf, type DataRow } from './rows.ts';
+import { commandsOf, type DataRow, internalCommand } from './rows.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { earlierRuns, parsedArguments } from '../estimate.ts';
+import type { ReplicatedState } from '../replicated-state.ts';
 
 const SHA1_CHARACTERS = 40;
 const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
@@ -49,11 +50,12 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     if (bySha && script.length !== SHA1_CHARACTERS) rejectWith(NO_SCRIPT);
     const { keys, rest } = readCounts(args, NOT_AN_INTEGER);
     const sha = bySha ? script.toLowerCase() : sha1OfScript(script);
-    const cached = context.meta.get('scripts', sha) ?? null;
+    const cached = cachedScript(context.replicated, sha) ?? null;
     const body = bySha ? inputOf(context, cached) : (cached ?? script);
     if (body === null) rejectWith(NO_SCRIPT);
     const { image, flags } = compiledScript(context, body);
-    if (!readOnly) rememberScript(context, sha, body);
+    if (readOnly) context.replicated.evalScripts.markRead(sha);
+    else useScript(context, sha, body);
     runFor(
       { finder, context, reply, name: sha, given: script, keys, args: rest, flags, readOnly },
       (invocation, recording) => engine.runScript(image, invocation, recording),
@@ -61,28 +63,70 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
   };
 }
 
-const runLoad: Run = (context, args, reply) => {
-  const [, , body = ''] = args;
-  const sha = sha1OfScript(body);
-  if (context.meta.get('scripts', sha) === undefined) compiledScript(context, body);
-  rememberScript(context, sha, body);
-  reply.bulk(sha);
-};
+function runCaching(cache: typeof loadScript): Run {
+  return (context, args, reply) => {
+    const body = args.at(-1) ?? '';
+    const sha = sha1OfScript(body);
+    if (cachedScript(context.replicated, sha) === undefined) compiledScript(context, body);
+    cache(context, sha, body);
+    reply.bulk(sha);
+  };
+}
+
+/** Caches a script as EVAL does, without running it. */
+export const cacheScriptCommand: DataCommand = internalCommand({
+  name: 'kvorum.cachescript',
+  arity: 2,
+  write: true,
+  takesLittle: true,
+  estimate: parsedArguments,
+  clusterVersion: FORMAT_OF.scriptEviction,
+  run: runCaching(useScript),
+});
+
+/** Counts as a use of the scripts with these digests. Replies with the number of those that are evictable. */
+export const touchScriptsCommand: DataCommand = internalCommand({
+  name: 'kvorum.touchscripts',
+  arity: -2,
+  write: true,
+  unmetered: true,
+  clusterVersion: FORMAT_OF.scriptEviction,
+  run(context, args, reply) {
+    let count = 0;
+    for (const sha of args.slice(1)) {
+      const script = context.replicated.evalScripts.get(sha);
+      if (script === undefined) continue;
+      useScript(context, sha, script.body);
+      count++;
+    }
+    reply.integer(count);
+  },
+});
+
+export const scriptCacheCalls: ReadonlyMap<string, DataCommand> = new Map(
+  [cacheScriptCommand, touchScriptsCommand].map((command) => [command.name, command]),
+);
+
+/** Reads can't change the cache. Returns the write that records their uses since the last call, if any. */
+export function takeScriptUses({ evalScripts }: ReplicatedState): Call | null {
+  const shas = evalScripts.takeRead();
+  return shas && { command: touchScriptsCommand, args: [touchScriptsCommand.name, ...shas] };
+}
 
 const runExists: Run = (context, args, reply) => {
   reply.array(args.length - 2);
   for (const sha of args.slice(2))
-    reply.integer(context.meta.get('scripts', sha.toLowerCase()) === undefined ? 0 : 1);
+    reply.integer(cachedScript(context.replicated, sha.toLowerCase()) === undefined ? 0 : 1);
 };
 
-const runShow: Run = ({ meta }, [, , sha = ''], reply) =>
-  reply.bulk(meta.get('scripts', sha.toLowerCase()) ?? rejectWith('NOSCRIPT No matching script.'));
+const runShow: Run = ({ replicated }, [, , sha = ''], reply) =>
+  reply.bulk(cachedScript(replicated, sha.toLowerCase()) ?? rejectWith('NOSCRIPT No matching script.'));
 
 const runFlush: Run = (context, args, reply) => {
   const mode = (args[2] ?? 'sync').toLowerCase();
   if (args.length > 3 || (mode !== 'sync' && mode !== 'async'))
     rejectWith('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
-  for (const sha of context.meta.entries('scripts').keys()) context.setMeta('scripts', sha, null);
+  flushScripts(context);
   reply.ok();
 };
 
@@ -144,7 +188,7 @@ export const scriptSubcommands: readonly DataCommand[] = commandsOf('scripting',
     takesLittle: true,
     summary: 'Caches a script without running it and returns its SHA-1 digest.',
     complexity: 'O(N) where N is the length of the script',
-    run: runLoad,
+    run: runCaching(loadScript),
   },
   {
     ...management,

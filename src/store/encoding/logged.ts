@@ -8,6 +8,7 @@ import { conditionCalls } from '../commands/conditions.ts';
 import { tickCommand } from '../commands/leases.ts';
 import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
 import { keylessCalls, rejectedCommand } from '../commands/pure.ts';
+import { scriptCacheCalls } from '../commands/scripts.ts';
 import { shardCalls, slotsCommand } from '../commands/shards.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
@@ -32,6 +33,7 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
     keylessCalls.get((args[0] ?? '').toLowerCase()) ??
     conditionCalls.get(args[0] ?? '') ??
     prefixDeletionCalls.get(args[0] ?? '') ??
+    scriptCacheCalls.get(args[0] ?? '') ??
     shardCalls.get(args[0] ?? '') ??
     transactionCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;

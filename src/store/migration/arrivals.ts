@@ -11,7 +11,7 @@ import { ByteReader } from '../base/bytes.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
-import { rememberScript } from '../scripts/cache.ts';
+import { loadScript, useScript } from '../scripts/cache.ts';
 import type { Value } from '../types/value.ts';
 import { decodeChunk, type Cutover } from './chunk.ts';
 import { type Head, IncomingValue, ITEM, readKey } from '../shard/items.ts';
@@ -194,8 +194,11 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
       );
     case ITEM.name:
       return shard.recordChange('name', once.addMigratedKey(reader, context.format));
-    case ITEM.script:
-      return rememberScript(context, reader.string('a SHA-1'), reader.string('a script'));
+    case ITEM.script: {
+      const [sha, body] = [reader.string('a SHA-1'), reader.string('a script')];
+      if (reader.remaining === 0) return loadScript(context, sha, body);
+      return useScript(context, sha, body, reader.varint('the stamp of a script'));
+    }
     default:
       reader.fail('corrupt migration chunk: unknown item type');
   }

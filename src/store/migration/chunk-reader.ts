@@ -189,11 +189,13 @@ export class ChunkReader {
       item.varint(subject);
       item.string(name);
     } else if (subject === 'script') {
-      const text = meta.get('scripts', name);
+      const evictable = source.evalScripts.get(name);
+      const text = evictable?.body ?? meta.get('scripts', name);
       if (text === undefined) return true;
       item.byte(ITEM.script);
       item.string(name);
       item.string(text);
+      if (evictable !== undefined) item.varint(evictable.stamp);
     } else {
       invariant(subject !== 'database', 'a migration tracks no whole databases');
       const record = subject === 'session' ? once.recordOfSession(Number(name)) : once.recordOfKey(name);

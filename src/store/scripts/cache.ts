@@ -1,12 +1,45 @@
-/** The script cache for EVALSHA. */
+/**
+ * The script cache for EVALSHA. A script is either *loaded*, and stays in the table `scripts`, or it is one
+ * of the `EvalScripts`. Older log formats don't record how a script came, so all of theirs count as loaded.
+ */
 import type { Context } from '../context.ts';
+import { FORMAT_OF } from '../entry-format.ts';
+import type { ReplicatedState } from '../replicated-state.ts';
+import { SCRIPTS_BYTES_MAX, STAMPS_PER_MS } from '../replicated/eval-scripts.ts';
 
-/** Maximum total size of all scripts. The oldest scripts are evicted when a new one exceeds it. */
-const SCRIPTS_BYTES_MAX: number = 64 * 1024 * 1024;
+/** A migration sends a script that is in use again once in this many stamps. */
+const RESEND_STAMPS: number = 1000 * STAMPS_PER_MS;
 
-export function rememberScript(context: Context, sha: string, body: string): void {
-  const { meta } = context;
+export function cachedScript({ meta, evalScripts }: ReplicatedState, sha: string): string | undefined {
+  return evalScripts.get(sha)?.body ?? meta.get('scripts', sha);
+}
+
+export function cachedScriptCount({ meta, evalScripts }: ReplicatedState): number {
+  return meta.entries('scripts').size + evalScripts.size;
+}
+
+/**
+ * Caches a script, or delays its eviction. `stamp`: that of another shard, from which the script migrates.
+ */
+export function useScript(
+  context: Context,
+  sha: string,
+  body: string,
+  stamp: number = context.replicated.evalScripts.nextStamp(context.now),
+): void {
+  if (context.format < FORMAT_OF.scriptEviction) return loadScript(context, sha, body);
+  const { meta, evalScripts, databases, shard } = context.replicated;
+  const before = evalScripts.get(sha)?.stamp ?? -1;
+  if (stamp <= before || meta.get('scripts', sha) !== undefined) return;
+  evalScripts.set(sha, { body, stamp }, databases.undo);
+  if (Math.floor(stamp / RESEND_STAMPS) > Math.floor(before / RESEND_STAMPS))
+    databases.undo.whenApplied(() => shard.recordChange('script', sha));
+}
+
+export function loadScript(context: Context, sha: string, body: string): void {
+  const { meta, evalScripts } = context.replicated;
   if (meta.get('scripts', sha) !== undefined) return;
+  if (evalScripts.get(sha) !== undefined) evalScripts.set(sha, undefined, context.databases.undo);
   context.setMeta('scripts', sha, body);
   // Evict old scripts only once the request can no longer be rolled back, because undoing a removal needs a
   // copy of the whole table.
@@ -16,4 +49,17 @@ export function rememberScript(context: Context, sha: string, body: string): voi
       context.setMeta('scripts', oldest, null);
     }
   });
+}
+
+export function flushScripts(context: Context): void {
+  const { meta, evalScripts, databases } = context.replicated;
+  const { undo } = databases;
+  for (const sha of evalScripts.shas()) evalScripts.set(sha, undefined, undo);
+  if (context.format < FORMAT_OF.scriptEviction) {
+    for (const sha of meta.entries('scripts').keys()) context.setMeta('scripts', sha, null);
+    return;
+  }
+  // A step for each of a million scripts would exceed the memory of a request.
+  if (undo.isOpen) undo.add({ undo: meta.undoStep('scripts', '', true, undo.serial) }, 0);
+  meta.clear('scripts');
 }

@@ -9,7 +9,7 @@
  * end     (kind 4)
  * removed (kind 5) := database  key
  * session (kind 6), name (kind 7)             the records of `exactly-once.ts`
- * script  (kind 8) := sha  text
+ * script  (kind 8) := sha  text  [stamp]      see `eval-scripts.ts`; ignored before log format 10
  * head    := database  key  version  expiresAt  idleSeconds  frequency
  * tail    := createVersion  lease             left out if both are 0
  * ```

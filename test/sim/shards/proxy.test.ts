@@ -142,6 +142,18 @@ describe('scripts', () => {
       expect(await story.send('s2', `script exists ${SHA} ${sha1('other')}`)).toEqual([[1, 0]]);
     }));
 
+  test('that EVAL has cached stay evictable when they are copied to another shard', () =>
+    runSharded(2, async (story) => {
+      await story.send('main', ['eval', SCRIPT, '1', `${LOW}n`]);
+      expect(await story.send('main', transfer)).toEqual([[-1, 1]]);
+      for (const key of [LOW, HIGH])
+        await story.send(
+          'main',
+          ...Array.from({ length: 500 }, (_, at) => ['eval', `return ${at}`, '1', key]),
+        );
+      expect(await story.send('s2', `script exists ${SHA}`)).toEqual([[0]]);
+    }));
+
   test('reach a shard that was down during SCRIPT LOAD', () =>
     runSharded(2, async (story) => {
       const restarted = story.stop('s2', 7000);

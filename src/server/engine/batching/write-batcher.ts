@@ -12,6 +12,7 @@
  */
 import { allocating } from '../../../memory/garbage.ts';
 import type { Entry, Rejection } from '../../../raft/types.ts';
+import { takeScriptUses } from '../../../store/commands/scripts.ts';
 import { BatchEncoder } from '../../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../../store/entry-format.ts';
 import { coalesced } from '../../clock.ts';
@@ -339,6 +340,8 @@ export class WriteBatcher {
     if (count !== 0) upkeep.push({ kind: 'databases', count });
     // A batch of one huge request is already as large as an entry may be.
     if (batch.bytes <= BATCH_BYTES_MAX) {
+      const uses = takeScriptUses(store.replicated);
+      if (uses !== null) upkeep.push({ kind: 'command', once: null, command: uses.command, args: uses.args });
       if (store.hasDue(time)) upkeep.push(...removalOf('expire', expiredKeys(store, time)));
       // One eviction at a time: its keys count as used memory until it is applied.
       if (eviction.due && !this.#isEvicting())

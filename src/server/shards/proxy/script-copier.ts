@@ -5,6 +5,7 @@
  * or pipeline has run by then.
  */
 import type { Call } from '../../../store/command.ts';
+import { cacheScriptCommand, touchScriptsCommand } from '../../../store/commands/scripts.ts';
 import { sha1 } from '../../../store/scripts/sha1.ts';
 import type { Request } from '../../engine/request.ts';
 import { ERRORS, errorText, errorCodeOf } from '../../errors.ts';
@@ -105,7 +106,7 @@ export class ScriptCopier {
       const body = named.size === 0 ? undefined : bodyOf(call);
       if (body === undefined || !named.delete(sha1(body))) continue;
       // A script that does not compile is not cached by the transaction either.
-      const loaded = await this.#shardClient.call(shard, ['script', 'load', body]);
+      const loaded = await this.#cache(shard, body, call.command.runsScripts === true);
       if (loaded === null || (typeof loaded === 'string' && errorCodeOf(loaded) === 'UNKNOWN'))
         return errorText(ERRORS.shardDown, { shard });
     }
@@ -120,12 +121,26 @@ export class ScriptCopier {
       : new Set(shas.filter((_, at) => reply[at] === 1));
   }
 
+  /** A shard whose version has no evictable scripts rejects the first command. */
+  async #cache(shard: string, body: string, isEvictable: boolean): ReturnType<ShardClient['call']> {
+    if (isEvictable) {
+      const reply = await this.#shardClient.call(shard, [cacheScriptCommand.name, body], cacheScriptCommand);
+      if (typeof reply !== 'string') return reply;
+    }
+    return this.#shardClient.call(shard, ['script', 'load', body]);
+  }
+
   async #copy(sha: string, source: string, target: string): Promise<string | null> {
     const shown = await this.#shardClient.call(source, ['script', 'show', sha]);
     if (shown === null) return errorText(ERRORS.shardDown, { shard: source });
     // The script was flushed meanwhile.
     if (typeof shown === 'string') return null;
-    const loaded = await this.#shardClient.call(target, ['script', 'load', String(shown[0])]);
+    const touched = await this.#shardClient.call(
+      source,
+      [touchScriptsCommand.name, sha],
+      touchScriptsCommand,
+    );
+    const loaded = await this.#cache(target, String(shown[0]), touched?.[0] === 1);
     if (loaded === null || (typeof loaded === 'string' && errorCodeOf(loaded) === 'UNKNOWN'))
       return errorText(ERRORS.shardDown, { shard: target });
     if (typeof loaded === 'string') return loaded;

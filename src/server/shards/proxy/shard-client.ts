@@ -22,6 +22,7 @@ import type { Outages } from '../map/outages.ts';
 import { sendShardRpc } from '../rpc.ts';
 import { type Receiver, relay, type Relayed } from './relay.ts';
 import { type Scalars, scalarsOf } from './replies.ts';
+import type { DataCommand } from '../../../store/command.ts';
 
 /** Bounds of the exponential backoff between retries. A change of the slot map ends the delay early. */
 const RETRY_MS_MIN = 2;
@@ -97,8 +98,12 @@ export class ShardClient {
   }
 
   /** Runs an internal command. Resolves to its reply or its error message, or to null if it was not run. */
-  async call(shard: string, args: readonly string[]): Promise<Scalars | string | null> {
-    const request: Request = { kind: 'command', client: NODE_CLIENT, ...callOf(args), once: null };
+  async call(
+    shard: string,
+    args: readonly string[],
+    command: DataCommand = callOf(args).command,
+  ): Promise<Scalars | string | null> {
+    const request: Request = { kind: 'command', client: NODE_CLIENT, command, args, once: null };
     const kept = await this.fetch(request, () => shard);
     return kept && scalarsOf(kept);
   }
