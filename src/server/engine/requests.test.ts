@@ -1310,3 +1310,35 @@ test('a read-only script needs no entry, and the next entry records its use', ()
   expect(evalScripts.get(sha)?.stamp).toBeGreaterThanOrEqual(stamp);
   expect(follower().digest()).toBe(store.digest());
 });
+
+describe('a backlog of expired data', () => {
+  const names = Array.from({ length: 4500 }, (_, at) => `k${at}`);
+  const keys = names.map((name) => `SET ${name} v PX 10`);
+  const fields = ['HSET h kept v', `HSETEX h PX 10 FIELDS ${names.length} ${names.join(' v ')} v`];
+
+  function write(lines: readonly string[]): void {
+    send(...lines);
+    for (requests.flush(); proposals.length > 0; requests.flush()) commit();
+  }
+
+  test.each([
+    ['keys', keys, 5],
+    ['hash fields', fields, 3],
+  ])('of %s is removed by consecutive entries, without waiting for the timer', (_name, lines, entries) => {
+    write(lines);
+    const before = index;
+    wall += 1000;
+    requests.expire();
+    write([]);
+    expect([store.hasDue(wall), index - before]).toEqual([false, entries]);
+  });
+
+  test('does not grow under a long pipeline', () => {
+    write(keys);
+    wall += 1000;
+    send(...names.map((name) => `SET other:${name} v PX 10`));
+    requests.flush();
+    commit();
+    expect(store.size).toBe(names.length);
+  });
+});

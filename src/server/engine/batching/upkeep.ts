@@ -4,6 +4,7 @@ import type { Call } from '../../../store/command.ts';
 import type { BatchEncoder, Operation } from '../../../store/encoding/batch.ts';
 import type { DatabaseKey } from '../../../store/keyspace/databases.ts';
 import type { StateMachine } from '../../../store/state-machine.ts';
+import type { Request } from '../request.ts';
 
 /**
  * Limits on the expired keys that one entry removes, in number and in bytes. An entry always removes at least
@@ -12,6 +13,11 @@ import type { StateMachine } from '../../../store/state-machine.ts';
  */
 const EXPIRED_KEYS_PER_ENTRY = 1000;
 const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
+/**
+ * Further keys for each command of the entry, so that long pipelines can't create keys faster than they are
+ * removed. More than one, because entries that are in flight together name the same keys.
+ */
+const EXPIRED_KEYS_PER_COMMAND = 2;
 
 export type Upkeep =
   | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' }>
@@ -23,9 +29,11 @@ export function allowanceOf({ dataBytes, memoryBytes, heldBytes, offHeapBytes }:
 }
 
 /** Returns expired keys, with an equal quota for each database. */
-export function expiredKeys(store: StateMachine, time: number): DatabaseKey[] {
+export function expiredKeys(store: StateMachine, time: number, requests: readonly Request[]): DatabaseKey[] {
+  let commands = 0;
+  for (const request of requests) commands += request.kind === 'transaction' ? request.calls.length : 1;
   const due = store.databases.all.filter(({ earliestExpiry }) => earliestExpiry <= time);
-  const share = Math.ceil(EXPIRED_KEYS_PER_ENTRY / due.length);
+  const share = Math.ceil((EXPIRED_KEYS_PER_ENTRY + EXPIRED_KEYS_PER_COMMAND * commands) / due.length);
   return due.flatMap(({ database }) =>
     store.dueKeys(time, share, database).map((key) => ({ database, key })),
   );
@@ -39,6 +47,10 @@ export function removalOf(kind: 'expire' | 'evict', keys: readonly DatabaseKey[]
     { kind: 'select', database },
     { kind, keys: group.map(({ key }) => key) },
   ]);
+}
+
+export function isExpiry({ kind }: Upkeep): boolean {
+  return kind === 'expire';
 }
 
 export function encodeUpkeep(encoder: BatchEncoder, operation: Upkeep): void {

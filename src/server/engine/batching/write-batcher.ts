@@ -36,7 +36,7 @@ import {
   sizeOf,
 } from '../request.ts';
 import type { LockChanges } from '../slot-locks.ts';
-import { allowanceOf, encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
+import { allowanceOf, encodeUpkeep, expiredKeys, isExpiry, removalOf } from './upkeep.ts';
 import { WriteSlices } from '../slices/write-slices.ts';
 import { emptyPollsOf } from '../blocking/idle-batches.ts';
 
@@ -342,7 +342,7 @@ export class WriteBatcher {
     if (batch.bytes <= BATCH_BYTES_MAX) {
       const uses = takeScriptUses(store.replicated);
       if (uses !== null) upkeep.push({ kind: 'command', once: null, command: uses.command, args: uses.args });
-      if (store.hasDue(time)) upkeep.push(...removalOf('expire', expiredKeys(store, time)));
+      if (store.hasDue(time)) upkeep.push(...removalOf('expire', expiredKeys(store, time, requests)));
       // One eviction at a time: its keys count as used memory until it is applied.
       if (eviction.due && !this.#isEvicting())
         upkeep.push(...removalOf('evict', eviction.choose(requests.length)));
@@ -437,7 +437,7 @@ export class WriteBatcher {
    * Runs a committed entry from its batch. Returns false unless this node proposed it as the current leader.
    */
   applyOwn({ index, term }: Entry, now: number): boolean {
-    const { activity, executor, proposer, scheduleFlush } = this.#context;
+    const { store, activity, executor, proposer, scheduleFlush } = this.#context;
     const batch = this.#inFlight.find(hasEntry);
     if (batch === undefined || batch.index !== index || batch.term !== term) return false;
     // This commit proves all that the rounds of earlier batches would.
@@ -456,6 +456,8 @@ export class WriteBatcher {
     this.#onlyClient = expected === 1 && replied === 1 ? (batch.requests[0]?.client ?? null) : null;
     if (this.#queued.length > 0 || this.#retries.length > 0) scheduleFlush();
     else if (proposer.isLeading()) this.leaseClock.check();
+    // Keys that have expired since the entry was proposed wait for the timer, and share an entry.
+    if (batch.upkeep.some(isExpiry) && store.hasDue(batch.time) && proposer.isLeading()) this.advanceTime();
     return true;
   }
 
