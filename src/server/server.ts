@@ -256,7 +256,8 @@ class Server {
     const { wal, recovered, selected } = await this.#openLog(beginning);
     const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
-    limitGarbage(this.#config.memory ?? defaultMemory(heapBytes()));
+    const memoryBytes = this.#config.memory ?? defaultMemory(heapBytes());
+    limitGarbage(memoryBytes);
     meter.beforeLarge = (bytes) => {
       this.#heap.allocated += bytes;
       allocating(bytes);
@@ -326,7 +327,7 @@ class Server {
       wal,
       logger: this.#logger,
     });
-    if (this.#port !== null) this.#console.attach({ driver, store, port: this.#port });
+    if (this.#port !== null) this.#console.attach({ driver, store, port: this.#port, memoryBytes });
     void this.#ownUrl.check(driver).catch(this.#onFatal);
     const dead = new DeadMembers(driver, this.#config, this.#logger);
     this.#timers.push(systemClock.every(DEAD_CHECK_MS, () => void dead.check().catch(this.#onFatal)));

@@ -4,8 +4,7 @@
  * its own history, timeline and slow log; the node that serves a page fetches those of the other nodes.
  */
 import type { FastifyInstance } from 'fastify';
-import { heapBytes, heapUse } from '../../memory/heap.ts';
-import { packedWithinHeap } from '../../memory/heap-capacity.ts';
+import { privateBytes } from '../../memory/process-memory.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { systemClock } from '../clock.ts';
 import type { MembershipOptions } from '../cluster/membership.ts';
@@ -92,7 +91,11 @@ export class WebConsole {
   }
 }
 
-function stateOf({ driver, port, store }: Running, { samples }: History, { last }: DiskMeter): NodeReport {
+function stateOf(
+  { driver, port, memoryBytes }: Running,
+  { samples }: History,
+  { last }: DiskMeter,
+): NodeReport {
   const status = driver.status();
   return {
     ...status,
@@ -107,8 +110,8 @@ function stateOf({ driver, port, store }: Running, { samples }: History, { last 
       clients: port.connections.size,
       dataBytes: driver.store.bytes,
       dataBytesMax: driver.memoryLimit,
-      heapBytes: heapUse().used + packedWithinHeap(store.packedBytes, heapBytes()),
-      heapBytesMax: heapBytes(),
+      heapBytes: privateBytes(),
+      heapBytesMax: memoryBytes,
       diskFreeBytes: last?.freeBytes ?? null,
       diskBytes: last?.sizeBytes ?? null,
       samples,

@@ -39,6 +39,8 @@ export interface Running {
   readonly driver: Driver;
   readonly port: PortContext;
   readonly store: StateMachine;
+  /** The node's `--memory`. */
+  readonly memoryBytes: number;
 }
 
 interface Options extends UserRouteOptions {

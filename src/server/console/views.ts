@@ -112,7 +112,7 @@ export interface Usage {
   readonly clients: number;
   readonly dataBytes: number;
   readonly dataBytesMax: number;
-  /** Includes the packed keys, which count against the heap limit. */
+  /** Resident memory without mapped files, and `--memory`. Nodes of older releases report their heap. */
   readonly heapBytes: number;
   readonly heapBytesMax: number;
   readonly diskFreeBytes: number | null;
