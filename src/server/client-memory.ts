@@ -9,6 +9,7 @@
  * | accepted requests | complete requests until their replies | large requests are rejected |
  *
  * Replies that are being fetched from other nodes reserve their part of the buffers: see `reply-limit.ts`.
+ * The spares of `buffer-pool.ts` get what the buffers leave of twice the limit.
  *
  * State and requests may also borrow capacity that the data do not use. Writes cannot overcommit it, because
  * `HeapCapacity` measures everything that is alive.
@@ -19,6 +20,7 @@
  * that holds most does not count in this, because one reply alone may be longer than the limit.
  */
 import { ERRORS, errorText } from './errors.ts';
+import { bufferPool } from './buffer-pool.ts';
 
 /** Requests and transactions up to this size are never rejected for their memory. */
 const SMALL_REQUEST_BYTES: number = 64 * 1024;
@@ -258,6 +260,7 @@ export class ClientMemory {
     this.#enforceLimit();
     this.#retryReads(true);
     this.#grantReservations(true);
+    bufferPool.trim(Math.max(0, 2 * this.max - this.#bytes));
   }
 
   /** Rejects requests and closes clients when all together hold too much. */

@@ -21,7 +21,7 @@ export interface ReplyWriter {
   integer(value: number | bigint): void;
   /** A bulk string, or the null bulk. */
   bulk(value: string | null): void;
-  /** A short bulk string, copied from a buffer without creating an intermediate string. */
+  /** A bulk string, copied from a buffer during the call without creating an intermediate string. */
   bulkOf?(bytes: Buffer, from: number, length: number): void;
   /**
    * A floating point number in its shortest form, `inf`, `-inf` or `nan`: `,` in RESP3, a bulk string in

@@ -4,7 +4,7 @@ import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import { encode, type RawClient } from '../testing/socket.ts';
 import { ClientMemory, CONNECTION_BYTES } from '../client-memory.ts';
-import { RespWriter } from '../resp/writer.ts';
+import { Output } from '../sockets/output.ts';
 import type { ClientPort } from './client-port.ts';
 
 const MAX = 200_000;
@@ -148,8 +148,8 @@ test('a message copied for many patterns counts against the budget before it is 
 test('the replies for a closed connection are dropped without a copy', async () => {
   const client = await connect();
   await ask(client, 'SET', 'k', 'x'.repeat(100_000));
-  const take = vi.spyOn(RespWriter.prototype, 'take');
-  onTestFinished(() => take.mockRestore());
+  const put = vi.spyOn(Output.prototype, 'put');
+  onTestFinished(() => put.mockRestore());
   const [connection] = port.connections.values();
   client.socket.pause();
   client.send(encode(['MGET', ...Array<string>(500).fill('k')]));
@@ -158,5 +158,5 @@ test('the replies for a closed connection are dropped without a copy', async () 
   await expect.poll(() => connection!.closed).toBe(true);
   connection!.turn();
   expect(connection!.writer.length).toBe(0);
-  expect(Math.max(...take.mock.results.map(({ value }) => (value as Buffer).length))).toBeLessThan(2e6);
+  expect(put.mock.calls.reduce((sum, [, , length]) => sum + length, 0)).toBeLessThan(30e6);
 });

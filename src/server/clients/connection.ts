@@ -531,7 +531,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get heldBytes(): number {
     if (this.closed || this.noEvict) return 0;
-    const replyBytes = this.outputBytes - this.sharedBytes + this.pipeline.earlyBytes;
+    const replyBytes =
+      this.outputBytes - this.sharedBytes + this.writer.spentBytes + this.pipeline.earlyBytes;
     return replyBytes + this.#pushBytes + this.inputBytes + this.queuedBytes;
   }
 
@@ -721,11 +722,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     // The socket emits `drain` only after a write has exceeded its high-water mark.
     const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : CLIENT_REPLY_BYTES;
     const before = writer.length;
-    if (writer.short && this.#output.direct) writer.moveTo(this.#output);
-    else {
-      allocating(Math.min(before, piece));
-      this.#output.write(writer.take(all ? Infinity : piece));
-    }
+    if (!this.#output.direct && writer.short) this.#output.write(writer.take());
+    else writer.moveTo(this.#output, all ? Infinity : piece);
     const bytes = before - writer.length;
     this.port.statistics.outputBytes += bytes;
     this.#sentBytes += bytes;

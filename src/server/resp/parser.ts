@@ -16,6 +16,7 @@ import { allocating } from '../../memory/garbage.ts';
 import { argumentAt, arrayFor, commandName } from '../../store/base/arguments.ts';
 import { BYTE_STRING_MAX } from '../../store/base/latin1.ts';
 import { splitWords } from '../../store/base/split-words.ts';
+import { bufferPool, POOLED_BYTES_MIN } from '../buffer-pool.ts';
 
 /** For clients that read lines by the same rules as inline requests. */
 export { splitWords } from '../../store/base/split-words.ts';
@@ -42,7 +43,9 @@ export const INLINE_BYTES_MAX: number = 64 * 1024;
 export const UNAUTHENTICATED_ARGUMENTS_MAX = 10;
 export const UNAUTHENTICATED_BULK_BYTES_MAX: number = 16 * 1024;
 /** An unfinished argument longer than this is accumulated in its own buffer. */
-const LONG_BULK_BYTES = 32 * 1024;
+const LONG_BULK_BYTES = POOLED_BYTES_MIN;
+/** The most that this buffer takes before the bytes have arrived. */
+const FIRST_BUFFER_BYTES = 64 * 1024;
 /** Digits of a length; more than any limit has. */
 const LENGTH_DIGITS_MAX = 15;
 
@@ -248,6 +251,7 @@ export class RequestParser {
       if (this.#longAt < length + 2) return false;
       allocating(length);
       this.#arguments[this.#arrived] = this.#long.latin1Slice(0, length);
+      bufferPool.release(this.#long);
       this.#long = null;
       this.#longAt = 0;
     } else if (end + 2 <= this.#end) {
@@ -357,7 +361,7 @@ export class RequestParser {
   }
 
   #startLong(): void {
-    this.#long = Buffer.allocUnsafeSlow(Math.min(this.#bulkLength + 2, 2 * LONG_BULK_BYTES));
+    this.#long = bufferPool.acquire(Math.min(this.#bulkLength + 2, FIRST_BUFFER_BYTES));
     this.#fillLong(this.#long, this.#buffer, this.#at, this.#end);
     this.#own(EMPTY);
   }
@@ -369,9 +373,9 @@ export class RequestParser {
     const needed = this.#longAt + taken;
     let target = long;
     if (needed > long.length) {
-      allocating(needed);
-      target = Buffer.allocUnsafeSlow(Math.min(wanted, Math.max(needed, 2 * long.length)));
+      target = bufferPool.acquire(Math.min(wanted, Math.max(needed, 2 * long.length)));
       long.copy(target, 0, 0, this.#longAt);
+      bufferPool.release(long);
       this.#long = target;
     }
     chunk.copy(target, this.#longAt, start, start + taken);

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 import { RespWriter } from './writer.ts';
 
@@ -68,7 +69,58 @@ describe('replies on the wire', () => {
   });
 });
 
+function moved(writer: RespWriter, bytesMax: number): string {
+  let text = '';
+  writer.moveTo(
+    { put: (from, start, length) => void (text += from.latin1Slice(start, start + length)) },
+    bytesMax,
+  );
+  return text;
+}
+
 describe('the output buffer', () => {
+  test('keeps the bytes of writers apart while they exchange slabs', () => {
+    let seed = 1;
+    const below = (end: number): number => (seed = (seed * 48_271) % 0x7fff_ffff) % end;
+    const source = randomBytes(2 ** 20 + 100);
+    const clients = [0, 1, 2].map(() => ({
+      writer: new RespWriter(),
+      sent: '',
+      got: [] as (Buffer | string)[],
+    }));
+    for (let round = 0; round < 1500; round++) {
+      const client = clients[below(3)]!;
+      const { writer, got } = client;
+      const [action, from, length] = [below(7), below(100), below(2 ** (6 + below(15)) + 1)];
+      const value = source.latin1Slice(from, from + length);
+      const raw = `$${length}\r\n${value}\r\n`;
+      if (action < 3) client.sent += raw;
+      if (action === 0) writer.bulk(value);
+      else if (action === 1) writer.bulkOf(source, from, length);
+      else if (action === 2) writer.raw(raw);
+      else got.push(action === 3 ? writer.take() : moved(writer, 4 * length));
+    }
+    for (const { writer, sent, got } of clients) {
+      const pieces = [...got, writer.take()].map((each) =>
+        typeof each === 'string' ? each : each.latin1Slice(),
+      );
+      expect([pieces.join('') === sent, writer.sharedBytes]).toEqual([true, 0]);
+    }
+  });
+
+  test('reports a copied long value immediately, and counts all of it until its last byte is taken', () => {
+    const reported: number[] = [];
+    const writer: RespWriter = new RespWriter(Infinity, null, () =>
+      reported.push(writer.length - writer.sharedBytes),
+    );
+    writer.bulkOf(Buffer.alloc(1_000_000), 0, 1_000_000);
+    expect(reported).toEqual([1_000_012]);
+    moved(writer, 900_000);
+    expect(writer.length + writer.spentBytes).toBe(1_000_012);
+    moved(writer, Infinity);
+    expect(writer.length + writer.spentBytes).toBe(0);
+  });
+
   test('keeps every reply whole and in order while slabs fill up', () => {
     const writer = new RespWriter();
     let expected = '';
@@ -109,7 +161,7 @@ describe('the output buffer', () => {
     let taken = '';
     while (writer.length > 0) {
       expect(writer.length).toBe(expected.length - taken.length);
-      const piece = writer.take(100_000).latin1Slice();
+      const piece = moved(writer, 100_000);
       expect(piece.length).toBeLessThan(110_000);
       taken += piece;
     }

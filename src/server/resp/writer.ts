@@ -10,25 +10,29 @@
  *          0                                                start        at     length
  * ```
  *
- * Usually the socket accepts all bytes immediately (`moveTo`), and the slab is reused from its start. Bytes
- * that have to wait are taken without a copy (`take`): the next replies are appended after them, and a full
- * slab is left to the garbage collector.
+ * A sink copies the bytes that it can't send immediately (`moveTo`), so the slab is reused from its start,
+ * and further slabs return to the pool. `take` avoids that copy: the next replies are appended after the
+ * taken bytes, and the slab is left to the garbage collector.
  *
- * A long value is not copied before the client fetches it: until then the writer keeps the same string as the
- * store.
+ * A long string is not copied before the client fetches it: until then the writer shares it with the store.
  */
 import { writeLatin1 } from '../../store/base/latin1.ts';
 import { doubleText } from '../../store/base/double.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
+import { bufferPool } from '../buffer-pool.ts';
 
 /** First slab of a connection in bytes: small, because ten thousand idle connections keep theirs. */
 const SLAB_BYTES_MIN = 4 * 1024;
 /** Slabs of a busy connection in bytes. One reply larger than this gets a slab of its own size. */
 const SLAB_BYTES_MAX = 64 * 1024;
-/** Values of this length and longer are encoded only when they are taken. */
-const LONG_BYTES: number = 64 * 1024;
+/** Strings of this length and longer are encoded only when they are taken. */
+export const LONG_BYTES: number = 64 * 1024;
 /** Type byte, sign, 20 digits and CRLF twice: more than any header or number needs. */
 const HEADER_BYTES = 32;
+
+const NO_SLAB: Buffer = Buffer.alloc(0);
+/** Joins the parts of a long reply for one write. Shared by all connections. */
+const JOINED: Buffer = Buffer.allocUnsafeSlow(256 * 1024);
 
 const CR = 13;
 const LF = 10;
@@ -44,6 +48,15 @@ export interface Sink {
   put(bytes: Buffer, start: number, length: number): void;
 }
 
+/** Buffered bytes before those of the current slab. */
+interface Part {
+  readonly source: Buffer | string;
+  start: number;
+  readonly end: number;
+  /** Whether these are the last bytes in use of a slab, which then returns to the pool. */
+  readonly endsSlab: boolean;
+}
+
 /** Writes replies in the protocol of one connection. */
 export class RespWriter implements ReplyWriter {
   /** RESP version; HELLO switches it between two replies. */
@@ -52,11 +65,13 @@ export class RespWriter implements ReplyWriter {
   readonly #limit: number;
   readonly #onError: ((text: string) => void) | null;
   readonly #onSlab: (() => void) | null;
-  #slab: Buffer = Buffer.allocUnsafe(0);
+  #slab: Buffer = NO_SLAB;
+  /** Whether `take` has returned bytes of the slab, which must then never be overwritten. */
+  #isLent = false;
   #start = 0;
   #at = 0;
   /** Full slabs and long values, oldest first; nearly always empty. */
-  #full: (Buffer | string)[] = [];
+  #full: Part[] = [];
   #fullBytes = 0;
   /** Bytes of long values, and the part of them that the store does not have. */
   #longBytes = 0;
@@ -65,7 +80,7 @@ export class RespWriter implements ReplyWriter {
 
   /**
    * `limit`: maximum buffered bytes, checked slab by slab. `onError`: called for each error. `onSlab`: called
-   * when a slab is full.
+   * when a slab is full, or a long value was copied.
    */
   constructor(
     limit: number = OUTPUT_BYTES_MAX,
@@ -98,7 +113,7 @@ export class RespWriter implements ReplyWriter {
   /** Drops the buffered bytes and all that follow. */
   drop(): void {
     this.#overflowed = true;
-    this.#slab = Buffer.allocUnsafe(0);
+    this.#slab = NO_SLAB;
     this.#start = 0;
     this.#at = 0;
     this.#full = [];
@@ -118,50 +133,68 @@ export class RespWriter implements ReplyWriter {
     return this.#overflowed;
   }
 
-  /** Whether the buffered bytes lie in one slab of the usual size. */
+  /**
+   * Whether {@link take} is cheaper than a copy: the bytes are few, and lie in one slab of the usual size.
+   */
   get short(): boolean {
-    return this.#fullBytes === 0 && this.#slab.length <= SLAB_BYTES_MAX;
+    return this.#fullBytes === 0 && this.length < SLAB_BYTES_MIN && this.#slab.length <= SLAB_BYTES_MAX;
   }
 
-  /**
-   * Passes all buffered bytes to the sink. Call only while {@link short}, and when no bytes returned by
-   * `take` are still in use.
-   */
-  moveTo(sink: Sink): void {
-    sink.put(this.#slab, this.#start, this.#at - this.#start);
-    this.#start = 0;
-    this.#at = 0;
+  /** Bytes that were taken from the slab of a long value, which is held until the rest is taken too. */
+  get spentBytes(): number {
+    const first = this.#full[0];
+    const source = first?.source ?? this.#slab;
+    return typeof source === 'string' || source.length <= SLAB_BYTES_MAX ? 0 : (first?.start ?? this.#start);
   }
 
-  /**
-   * Returns buffered bytes, the oldest first; empty when there are none. The bytes belong to the caller.
-   * `bytesMax`: limit of one call, which only the rest of a slab may exceed.
-   */
-  take(bytesMax: number = Infinity): Buffer {
-    if (this.#full.length === 0) return this.#takeLast();
-    const parts: Buffer[] = [];
-    let [bytes, taken] = [0, 0];
-    for (let part = this.#full[0]; part !== undefined && bytes < bytesMax; part = this.#full[taken]) {
-      const fits = typeof part !== 'string' || part.length <= bytesMax - bytes;
-      const piece = fits ? part : part.slice(0, bytesMax - bytes);
-      if (fits) taken += 1;
-      else this.#full[taken] = part.slice(piece.length);
-      if (typeof piece === 'string') this.#longBytes -= piece.length;
-      parts.push(typeof piece === 'string' ? Buffer.from(piece, 'latin1') : piece);
-      bytes += piece.length;
+  /** Passes the oldest buffered bytes to the sink, up to `bytesMax`. */
+  moveTo(sink: Sink, bytesMax: number): void {
+    let left = Math.min(bytesMax, this.length);
+    while (left > 0 && this.#full.length > 0) {
+      const count = Math.min(left, JOINED.length);
+      sink.put(this.#fill(JOINED, count), 0, count);
+      left -= count;
     }
-    this.#full.splice(0, taken);
-    this.#fullBytes -= bytes;
-    this.#ownBytes = Math.min(this.#ownBytes, this.#longBytes);
-    if (bytes < bytesMax) parts.push(this.#takeLast());
-    return parts.length === 1 && parts[0] !== undefined ? parts[0] : Buffer.concat(parts);
+    if (left > 0) sink.put(this.#slab, this.#start, left);
+    this.#start += left;
+    if (this.length > 0 || this.#isLent) return;
+    this.#start = this.#at = 0;
+    if (this.#slab.length <= SLAB_BYTES_MAX) return;
+    bufferPool.release(this.#slab);
+    this.#slab = NO_SLAB;
   }
 
-  /** Takes the buffered bytes of the current slab. */
-  #takeLast(): Buffer {
-    const last = this.#slab.subarray(this.#start, this.#at);
+  /** Returns all buffered bytes, which then belong to the caller. */
+  take(): Buffer {
+    const { length } = this;
+    if (this.#full.length > 0) return this.#fill(Buffer.allocUnsafe(length), length);
+    this.#isLent = true;
     this.#start = this.#at;
-    return last;
+    return this.#slab.subarray(this.#at - length, this.#at);
+  }
+
+  /** Moves the oldest `bytes` to the start of the target, and returns it. */
+  #fill(target: Buffer, bytes: number): Buffer {
+    let at = 0;
+    let finished = 0;
+    for (const part of this.#full) {
+      const { source, start } = part;
+      const end = (part.start = Math.min(part.end, start + bytes - at));
+      if (typeof source !== 'string') source.copy(target, at, start, end);
+      else {
+        writeLatin1(target, at, source.slice(start, end));
+        this.#longBytes -= end - start;
+      }
+      at += end - start;
+      if (end < part.end) break;
+      if (part.endsSlab) bufferPool.release(source as Buffer);
+      finished++;
+    }
+    this.#full.splice(0, finished);
+    this.#fullBytes -= at;
+    this.#ownBytes = Math.min(this.#ownBytes, this.#longBytes);
+    this.#start += this.#slab.copy(target, at, this.#start, this.#start + bytes - at);
+    return target;
   }
 
   ok(): void {
@@ -198,6 +231,7 @@ export class RespWriter implements ReplyWriter {
     if (!this.#header(0x24, length, length)) return;
     this.#at += bytes.copy(this.#slab, this.#at, from, from + length);
     this.#crlf();
+    if (length >= LONG_BYTES) this.#onSlab?.();
   }
 
   double(value: number, text: string = doubleText(value)): void {
@@ -334,11 +368,17 @@ export class RespWriter implements ReplyWriter {
       this.#overflowed = true;
       return false;
     }
-    const before = this.#takeLast();
-    this.#full.push(before, value);
-    this.#fullBytes += before.length + value.length;
+    this.#endPart(false);
+    this.#full.push({ source: value, start: 0, end: value.length, endsSlab: false });
+    this.#fullBytes += value.length;
     this.#longBytes += value.length;
     return true;
+  }
+
+  #endPart(endsSlab: boolean): void {
+    this.#full.push({ source: this.#slab, start: this.#start, end: this.#at, endsSlab });
+    this.#fullBytes += this.#at - this.#start;
+    this.#start = this.#at;
   }
 
   /** Ensures that `bytes` fit after `at`. Returns false if that would exceed the limit. */
@@ -351,15 +391,14 @@ export class RespWriter implements ReplyWriter {
       this.#overflowed = true;
       return false;
     }
-    if (this.#at > this.#start) {
-      this.#full.push(this.#slab.subarray(this.#start, this.#at));
-      this.#fullBytes += this.#at - this.#start;
-      this.#start = this.#at;
+    if (this.length > 0) {
+      this.#endPart(!this.#isLent);
       this.#onSlab?.();
       if (this.#overflowed) return false;
-    }
+    } else if (!this.#isLent) bufferPool.release(this.#slab);
     const usual = Math.min(SLAB_BYTES_MAX, Math.max(SLAB_BYTES_MIN, this.length * 2));
-    this.#slab = Buffer.allocUnsafeSlow(Math.max(usual, bytes));
+    this.#slab = bufferPool.acquire(Math.max(usual, bytes));
+    this.#isLent = false;
     this.#start = 0;
     this.#at = 0;
     return true;

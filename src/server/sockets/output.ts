@@ -3,6 +3,7 @@
  * which waits when the socket is full. The direct path is used only while the stream is empty.
  */
 import type { Socket } from 'node:net';
+import { bufferPool } from '../buffer-pool.ts';
 import type { Sink } from '../resp/writer.ts';
 import { descriptorOf, NO_DESCRIPTOR, writeNow } from '../../transport/raw-socket.ts';
 
@@ -29,15 +30,23 @@ export class Output implements Sink {
   }
 
   /**
-   * Whether `put` may be called: the socket has a descriptor, and the kernel has accepted all earlier bytes.
+   * Whether `put` may avoid a copy: the socket has a descriptor, and the kernel has accepted all earlier
+   * bytes.
    */
   get direct(): boolean {
     return this.#fd !== NO_DESCRIPTOR && this.unsent === 0;
   }
 
   put(bytes: Buffer, start: number, length: number): void {
-    const written = writeNow(this.#fd, bytes, start, length);
-    if (written < length) this.write(Buffer.copyBytesFrom(bytes, start + written, length - written));
+    const written = this.direct ? writeNow(this.#fd, bytes, start, length) : 0;
+    if (written < length) this.#writeCopy(bytes, start + written, start + length);
+  }
+
+  #writeCopy(bytes: Buffer, start: number, end: number): void {
+    const copy = bufferPool.acquire(end - start);
+    this.write(copy.subarray(0, bytes.copy(copy, 0, start, end)), (error) => {
+      if (!error && !this.#socket.destroyed) bufferPool.release(copy);
+    });
   }
 
   /** Writes through the stream, which keeps the bytes until they are sent. */
