@@ -215,6 +215,11 @@ export class ClientMemory {
 
   // --- Buffers ---------------------------------------------------------------------------------------------
 
+  /** Whether every read is admitted. */
+  get isWithinLimit(): boolean {
+    return this.#bytes <= this.max;
+  }
+
   /** Whether clients hold more than the limit. */
   get crowded(): boolean {
     return this.#bytes > this.max + this.#largest;

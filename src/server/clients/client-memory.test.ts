@@ -254,3 +254,17 @@ test('a node with any amount of memory admits no more subscriptions than a Map c
   unlimited.countState(V8_LIMITS.mapEntries * bytes);
   expect(unlimited.stateRejection(bytes, 'more subscriptions')).toMatch(/^OOM/);
 });
+
+test('a GET of a long value waits for memory, and a GET of a short one does not', async () => {
+  const port = await openPort(new FakeEngine(), { memory });
+  const [long, short] = [await connectTo(port), await connectTo(port)];
+  const page = 'p'.repeat(100_000);
+  await long.exchange([`MSET page ${page} word w`, '+OK']);
+  const holders = clients(9, MAX / 5);
+  const admits = vi.spyOn(memory, 'admits');
+  long.request('GET page');
+  await expect.poll(() => admits.mock.results[0]?.value).toBe(false);
+  await short.exchange(['GET word', '$1\r\nw']);
+  for (const holder of holders) holder.hold(0);
+  await long.expect('$100000', page);
+});

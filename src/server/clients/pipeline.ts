@@ -8,13 +8,21 @@
  * - A reply that is known before its turn stays here (`reply-order.ts`).
  * - A command that acts on this node waits until all earlier requests have their replies.
  */
+import { keysOf } from '../../store/command.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { submitNoop } from '../engine/read-round.ts';
 import { type NotRun, type Outcome, writeCopiedReply } from '../engine/outcome.ts';
-import { isWrite, type ReorderBuffer, type Request, type RequestGroup } from '../engine/request.ts';
+import {
+  type CommandRequest,
+  isWrite,
+  type ReorderBuffer,
+  type Request,
+  type RequestGroup,
+} from '../engine/request.ts';
 import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
+import { LONG_BYTES } from '../resp/writer.ts';
 import { isRemote, type Route } from '../routing/router.ts';
 import { PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX } from './back-pressure.ts';
 import type { ConnectionCore } from './connection-core.ts';
@@ -365,12 +373,20 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   mustDefer(request: Request): boolean {
     const { port, backPressure, writer } = this.#connection;
     if (writer.length > CLIENT_REPLY_BYTES) return true;
-    if (request.kind === 'text' || (request.kind === 'command' && request.command.fast === true))
-      return false;
+    if (request.kind === 'text') return false;
+    const isFast = request.kind === 'command' && request.command.fast === true;
+    if (isFast && (port.memory.isWithinLimit || !this.#readsLongString(request))) return false;
     const hasMemory = port.memory.admits(this.#connection, this.#hasWaited);
     backPressure.awaitMemory(!hasMemory);
     if (hasMemory) this.#hasWaited = false;
     return !hasMemory;
+  }
+
+  /** Even a fast command copies a string for each client, if the store keeps it outside of the heap. */
+  #readsLongString({ command, args, database }: CommandRequest): boolean {
+    const { store } = this.#connection.port.engine;
+    const isLong = (key: string): boolean => (store.stored(key, database)?.bytes ?? 0) >= LONG_BYTES;
+    return command.group === 'string' && keysOf(command, args).some(isLong);
   }
 
   /** See `MemoryHolder.retryRead`. */

@@ -53,7 +53,7 @@ export class PipelinedClient implements Client, FlowControl {
     this.#options = options;
     this.identity = options.identity ?? { ...NODE_CLIENT.identity, userName: 'default' };
     Object.defineProperty(this.writer, 'length', { get: () => options.unreadBytes?.() ?? 0 });
-    const memory = { admits: () => true, count() {} };
+    const memory = { isWithinLimit: true, admits: () => true, count() {} };
     const engine = { expediteRenewals() {} };
     this.port = { router: node.router, engine, memory, proxy: true, clusterDown: () => REFUSED };
   }
