@@ -2,17 +2,10 @@
  * Detects while data is being loaded from disk that it will not fit into the heap. Otherwise V8 would abort
  * the process when the heap is full, without reporting how much memory the data needs.
  */
-import {
-  collect,
-  heapBytes,
-  heapUse,
-  lastCollected,
-  paceCollections,
-  PAGES_PER_BYTE,
-  watchCollections,
-} from './heap.ts';
+import { collect, heapBytes, heapUse, lastCollected, PAGES_PER_BYTE, watchCollections } from './heap.ts';
 import { packedWithinHeap, pageLimit } from './heap-capacity.ts';
 import { HEADROOM_BYTES } from './headroom.ts';
+import { paceCollections } from './pacing.ts';
 
 /**
  * Maximum fraction of the heap for live objects. A node rejects writes well below this fraction, so it can

@@ -8,16 +8,9 @@
  * A smaller heap would also enforce the limit, but would halve the capacity of a small node, and existing
  * data directories would no longer load.
  */
-import {
-  collect,
-  collectYoung,
-  heapPages,
-  heapUse,
-  outsideBytes,
-  paceCollections,
-  useWholeHeap,
-} from './heap.ts';
+import { collect, collectYoung, heapPages, heapUse, outsideBytes, useWholeHeap } from './heap.ts';
 import { privateBytes } from './process-memory.ts';
+import { paceCollections } from './pacing.ts';
 
 const MIB: number = 2 ** 20;
 /**

@@ -4,7 +4,7 @@
  * gaps between values whose sizes change. Unused parts of pages need not be resident, so `--memory` has room
  * for them.
  *
- * V8 also derives from its limit when to collect, so `paceCollections` does that for the planned heap.
+ * V8 also derives from its limit when to collect, so `pacing.ts` does that for the planned heap.
  */
 
 const MIB: number = 2 ** 20;

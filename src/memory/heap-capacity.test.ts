@@ -27,7 +27,6 @@ vi.mock('./heap.ts', () => ({
   PAGES_PER_BYTE: 1.5,
   watchCollections() {},
   collectSoon: () => heap.started++,
-  paceCollections() {},
   heapBytes: () => heap.bytes,
   outsideBytes: () => heap.outside,
   heapUse: () => ({ used: heap.used, pages: heap.used + heap.unused, young: heap.young }),
@@ -242,4 +241,12 @@ test('objects that a collection finds during a snapshot lower the limit only if 
   capacity.holdsOldValues = () => false;
   capacity.refresh(670 * MIB);
   expect([heap.started, limitAfter(850)]).toEqual([1, 570]);
+});
+
+test('the index for listings lowers the limit only by what packed keys have not paid for', () => {
+  const { capacity, limitAfter } = fullNodeWithHeadroom();
+  const [counted, used] = [670 * MIB, 400 * MIB];
+  capacity.packed = () => ({ counted, allocated: used, used, onAllNodes: counted, extraOnOlderNodes: 0 });
+  capacity.keyIndex = () => heap.aliveBytes - 30 * MIB;
+  expect([30, 230, 430].map(limitAfter)).toEqual([896, 896, 806]);
 });

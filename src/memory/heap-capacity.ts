@@ -132,6 +132,11 @@ export function pageLimit(heap: number): number {
 export class HeapCapacity {
   /** Returns whether all members run a release that gives V8 headroom. */
   membersHaveHeadroom: () => boolean = () => false;
+  /**
+   * Returns the memory of the sorted index of names. Packed keys count more than they occupy, which pays for
+   * it.
+   */
+  keyIndex: () => number = () => 0;
   /** Returns whether a snapshot, a digest or a backup may be keeping old values alive. */
   holdsOldValues: () => boolean = () => false;
   /** Returns an upper bound of the bytes of data that share memory with a copy of the same value. */
@@ -165,6 +170,10 @@ export class HeapCapacity {
   #isOutOfPages = false;
   /** How far the limit is above the one that follows from the store's count alone. */
   #correction = 0;
+  /** The part of the live objects that is the key index, as far as packed keys have paid for it. */
+  #paidIndex = 0;
+  /** Whether garbage may be the reason why the limit is not higher. */
+  #needsCollection = true;
   /** Whether the last collection may have counted old values, and whether the next one may. */
   #countedOldValues = false;
   #mayCountOldValues = false;
@@ -273,7 +282,7 @@ export class HeapCapacity {
         this.#measure(counted);
       }
       this.#countedPeak = Math.max(this.#countedPeak, counted);
-      if (counted < this.#limit) return;
+      if (counted < this.#limit || !this.#needsCollection) return;
       if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedPeak / 2 - MIB)) return void this.#collect();
       // Most of the data was deleted, for example by FLUSHALL. Its garbage must not cause the next write to
       // be rejected.
@@ -317,6 +326,7 @@ export class HeapCapacity {
       this.#outside = Math.max(this.#outside, counted - packed.counted - aliveBytes);
       this.#countedThen = counted;
       this.#packedThen = packed.counted;
+      this.#paidIndex = Math.max(0, Math.min(this.keyIndex(), packed.counted - packed.allocated));
       // Cap the off-heap estimate by the size of the data. Otherwise deleted data would still count for as
       // long as I/O buffers keep the measurement high.
       this.#outside = Math.min(this.#outside, this.#outsideAtStart + counted - packed.counted);
@@ -347,6 +357,8 @@ export class HeapCapacity {
     const measured = hasHeadroom ? byCount + this.#correctionFor(estimate - byCount) : estimate;
     const limit = Math.max(measured - this.copied(), Math.min(measured, byCount)) - packed.extraOnOlderNodes;
     this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
+    const isMeasured = Math.abs(counted - this.#countedThen) < this.reserve * REMEASURE_SHARE;
+    this.#needsCollection = !hasHeadroom || left <= 0 || this.#correction < 0 || !isMeasured;
     this.#remeasureAt = Math.min(this.#limit, counted + Math.max(0, left) * REMEASURE_SHARE);
     // The limit falls when packed keys are deleted.
     this.#remeasureBelow = beyond === 0 ? 0 : counted - this.reserve * REMEASURE_SHARE;
@@ -357,12 +369,13 @@ export class HeapCapacity {
   /** Moves the correction no further than {@link TOLERANCE} requires. */
   #correctionFor(estimated: number): number {
     const { reserve } = this;
-    const most = estimated + reserve * (this.#countedOldValues ? TOLERANCE.withOldValues : TOLERANCE.most);
+    const highest = estimated + this.#paidIndex;
+    const most = highest + reserve * (this.#countedOldValues ? TOLERANCE.withOldValues : TOLERANCE.most);
     this.#correction = Math.floor(
       Math.min(Math.max(this.#correction, estimated + reserve * TOLERANCE.least), most),
     );
     // Only a collection without old values shows whether they were the cause.
-    if (this.#correction > estimated + reserve * TOLERANCE.most && !this.holdsOldValues() && this.#collect())
+    if (this.#correction > highest + reserve * TOLERANCE.most && !this.holdsOldValues() && this.#collect())
       this.#mayCountOldValues = false;
     return this.#correction;
   }

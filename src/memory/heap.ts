@@ -18,8 +18,6 @@ const PRESSURE_BYTES: number = 80 * MIB;
 const USE_WHOLE_HEAP = '--no-detect-ineffective-gcs-near-heap-limit';
 /** Each failed attempt means that another thread has just obtained its own `gc`. */
 const EXPOSE_ATTEMPTS_MAX = 100;
-/** Even a full heap may grow by this fraction between two blocking collections. */
-const GROWTH_SHARE_MIN = 1 / 8;
 const YOUNG_SPACES: ReadonlySet<string> = new Set(['new_space', 'new_large_object_space']);
 
 /** Worst-case page bytes per object byte: only two strings of 88 kB fit into a page of 256 KiB. */
@@ -37,9 +35,6 @@ type GarbageCollector = (options?: object) => void;
 
 let collected: Collected = { count: 0, aliveBytes: 0 };
 let observer: PerformanceObserver | null = null;
-let plannedHeap: number | undefined;
-/** The value of `Collected.count` when {@link paceCollections} last started a collection. */
-let pacedAt = -1;
 let exposedGc: GarbageCollector | undefined;
 
 /** Bytes of the old generation, where data live. V8 allows {@link HEADROOM_BYTES} more. */
@@ -103,23 +98,6 @@ export function collectSoon(): void {
     void new ArrayBuffer(PRESSURE_BYTES);
   } catch {
     // The allocation failed. V8 still collects when it has to.
-  }
-}
-
-/**
- * Collects as V8 would without its headroom: incrementally when half of the free heap is used, and blocking
- * when all of it is. Call this while allocating.
- */
-export function paceCollections(): void {
-  if (HEADROOM_BYTES === 0) return;
-  const heap = (plannedHeap ??= heapBytes());
-  const { count, aliveBytes } = collected;
-  const free = Math.max(heap - aliveBytes, heap * GROWTH_SHARE_MIN);
-  const grown = heapUse().used - aliveBytes;
-  if (grown > free) collect();
-  else if (grown > free / 2 && pacedAt !== count) {
-    pacedAt = count;
-    collectSoon();
   }
 }
 

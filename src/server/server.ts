@@ -487,6 +487,7 @@ class Server {
     const forUsers = { users: this.#users, maxRequestBytes, tls, target, waiting };
     addCommandEndpoint(this.#http, forUsers);
     const api = new Api(this.#http, forUsers, longResponses, this.#clientMemory, connectionsMax);
+    this.#heap.keyIndex = () => api.keyIndexBytes;
     addRoutes(
       this.#http,
       () => this.#stage,

@@ -242,13 +242,22 @@ test('values of inline commands take no more memory than others', async () => {
   expect(await exchange(port, lines.join(''), replies.length)).toBe(replies);
 });
 
-test('a node that is full of small sorted sets survives commands that touch all keys, and a restart', async () => {
+test('a node that is full of small unpacked hashes survives commands that touch all keys, and a restart', async () => {
   const cluster = await startCluster(1, ['--memory', '160mb', '--fsync', 'never']);
   const node = await cluster.leader();
   const size = await withClient(node, async (redis) => {
     let error: Error | null = null;
     for (let at = 0; error === null; ) {
-      const writes = Array.from({ length: 1000 }, () => ['zadd', `z${at++}`, '1.5', VALUE.slice(0, 65)]);
+      const writes = Array.from({ length: 1000 }, () => [
+        'hsetex',
+        `h${at++}`,
+        'ex',
+        '900',
+        'fields',
+        '1',
+        'a',
+        'b',
+      ]);
       [error] = (await redis.pipeline(writes).exec())!.at(-1)!;
     }
     expect(error.message).toMatch(/^OOM /);

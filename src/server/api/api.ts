@@ -51,6 +51,7 @@ const HEADERS = {
 };
 
 export class Api {
+  readonly #orders: KeyOrder[] = [];
   readonly #options: UserRouteOptions;
   readonly #longResponses: LongResponses;
   readonly #memory: ClientMemory;
@@ -99,19 +100,23 @@ export class Api {
     });
   }
 
+  /** Estimated memory of the sorted indexes of keys. */
+  get keyIndexBytes(): number {
+    return this.#orders.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
   /** Call before the first entry is applied. Returns the changes for watchers. */
   attach(engine: Engine, store: StateMachine, clusterId: string): History {
     const history = new History(store, HISTORY_BYTES);
     trackUntouched(history);
     engine.events.watch(history);
     const longResponses = this.#longResponses;
-    const orders: KeyOrder[] = [];
     const keys = {
       clusterId,
       store,
       history,
       orderOf: (database: number) =>
-        (orders[database] ??= new KeyOrder(store, engine.events, database, longResponses.turns)),
+        (this.#orders[database] ??= new KeyOrder(store, engine.events, database, longResponses.turns)),
       shared: new SharedItems(),
     };
     this.#services = {

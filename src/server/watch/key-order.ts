@@ -44,6 +44,11 @@ export class KeyOrder {
     this.#events = events;
   }
 
+  /** Estimated memory of the index. */
+  get bytes(): number {
+    return this.#all.bytes;
+  }
+
   get isBuilt(): boolean {
     return this.#all.isComplete;
   }

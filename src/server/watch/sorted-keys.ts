@@ -3,7 +3,11 @@ import { Tree } from '../../store/base/tree.ts';
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 
+/** Memory of a name's header and of its place in the tree. */
+const KEY_BYTES = 36;
+
 export class SortedKeys {
+  #characters = 0;
   readonly #keys = new Tree<string>((one, other) => (one < other ? -1 : one === other ? 0 : 1));
   readonly #from: string;
   readonly #max: number;
@@ -16,6 +20,11 @@ export class SortedKeys {
   constructor(from = '', max: number = Infinity) {
     this.#from = from;
     this.#max = max;
+  }
+
+  /** Estimated memory, if no name is shared with the store. */
+  get bytes(): number {
+    return KEY_BYTES * this.#keys.size + this.#characters;
   }
 
   get isComplete(): boolean {
@@ -32,17 +41,20 @@ export class SortedKeys {
 
   add(key: string): void {
     if (!this.#covers(key)) return;
-    this.#keys.put(key);
-    if (this.#keys.size > this.#max) this.#end = this.#keys.deleteAt(this.#max);
+    if (this.#keys.put(key) === undefined) this.#characters += key.length;
+    if (this.#keys.size <= this.#max) return;
+    this.#end = this.#keys.deleteAt(this.#max);
+    this.#characters -= this.#end.length;
   }
 
   delete(key: string): void {
-    this.#keys.delete(key);
+    this.#characters -= this.#keys.delete(key)?.length ?? 0;
   }
 
   /** Call when the database has no keys. */
   clear(): void {
     this.#keys.clear();
+    this.#characters = 0;
     this.#end = null;
   }
 

@@ -24,6 +24,7 @@
  *   lease     (type 21) := id  ttl  deadline  owner              the deadline of a copy is 0
  *   transactions (type 22) := as `transactions/table.ts` writes it   only after a transaction across shards
  *   horizon   (type 24) := time                                  of the idempotency keys, if not 0
+ *   script    (type 25) := sha  body  stamp                      cached by EVAL, and therefore evictable
  * attributes := version  expiresAt  [age  lease]                the last two from version 8 on
  * ```
  *
@@ -33,8 +34,8 @@
  *
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
- * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13.
- * Version 8 goes with entries of format 8, and adds 20 to 22. Version 10 adds 24, and the time of type 3.
+ * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13. Version 8
+ * goes with entries of format 8, and adds 20 to 22. Version 10 adds 24 and 25, and the time of type 3.
  *
  * `age` is `version + 1 - createVersion`, which takes one byte for a key that was written once, or 0 if the
  * creation version is unknown.
