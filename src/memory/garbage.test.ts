@@ -46,19 +46,19 @@ test('collects at most once per 10 MiB when the live data alone is near the limi
   expect(passBuffers(250, true).full).toBeLessThan(103);
 });
 
-test('forces no collection while half of the memory is free', () => {
+test('collects only the young generation while half of the memory is free', () => {
   let outside = 0;
-  const collect = vi.fn<() => void>();
+  const [collect, collectYoung] = [vi.fn<() => void>(), vi.fn<() => void>()];
   const limit = new GarbageLimit(256 * MIB, {
     ...WITHOUT_GAPS,
     privateBytes: () => 100 * MIB,
     outsideBytes: () => outside,
     heapPages: () => 0,
-    collectYoung: collect,
+    collectYoung,
     collect,
   });
   for (; outside < 100 * MIB; outside += MIB) limit.allocating(MIB);
-  expect(collect).not.toHaveBeenCalled();
+  expect([collect.mock.calls.length, collectYoung.mock.calls.length]).toEqual([0, 5]);
 });
 
 test('shrinks the heap once when buffers need the pages that it no longer uses', () => {

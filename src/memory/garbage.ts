@@ -34,6 +34,12 @@ const CHECK_SHARE = 1 / 64;
 /** With less free memory than this fraction of the safety margin, collections have not been enough. */
 const EXHAUSTED_SHARE = 1 / 16;
 
+/**
+ * V8 responds to 64 MiB of new buffers with a collection of the whole heap, even if they are young garbage.
+ * So the young generation is collected after this many bytes.
+ */
+const YOUNG_BYTES_MAX: number = 16 * MIB;
+
 export interface Collector {
   /** Returns the resident memory of the process, without mapped files. */
   privateBytes(): number;
@@ -97,7 +103,6 @@ export class GarbageLimit {
     this.#youngLeast = Math.min(this.#youngLeast, outside);
     this.#pagesMost = Math.max(this.#pagesMost, collector.heapPages());
     const free = this.#memory - resident - bytes;
-    if (free > margin) return;
     // Require growth since the last collection, so that a process whose live data keeps it near its limit
     // does not collect continuously. Growth of off-heap buffers counts too: the allocator rarely releases the
     // pages of small buffers, so they can grow before resident memory does.
@@ -111,7 +116,10 @@ export class GarbageLimit {
       this.#resident = collector.privateBytes();
       this.#privateLeast = resident;
       this.#outsideLeast = this.#youngLeast = outside;
-    } else if (outside > this.#youngLeast + step) {
+    } else if (
+      outside >
+      this.#youngLeast + (free > margin ? YOUNG_BYTES_MAX : Math.min(step, YOUNG_BYTES_MAX))
+    ) {
       collector.collectYoung();
       this.#youngLeast = outside;
     }

@@ -2,8 +2,8 @@
  * Makes V8 collect as it would without its headroom (see `headroom.ts`): when half of the free heap is used.
  *
  * At the end of a collection, V8 schedules the next one from a percentage of the live objects. That
- * percentage is set here in advance. Starting each collection from outside would be simpler, but then V8
- * often marks in one pause: 230 instead of 40 ms with 560 MiB of objects.
+ * percentage is set here in advance. Starting each collection from outside would be simpler, but causes more
+ * long pauses: with 560 MiB of objects, 13 of 30 took over 0.2 s, against 3 of 30.
  */
 import { setFlagsFromString } from 'node:v8';
 import { HEADROOM_BYTES } from './headroom.ts';

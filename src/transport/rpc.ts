@@ -10,6 +10,7 @@ import { HandshakeError } from './handshake.ts';
 import { REJECTION_HEADER } from './identity.ts';
 import { CONNECT_MS_MAX, type LinkProblem } from './incoming.ts';
 import { undici } from './undici.ts';
+import { allocating } from '../memory/garbage.ts';
 
 /** An RPC got no valid response. */
 export class RpcError extends Error {
@@ -58,7 +59,10 @@ export async function exchange(
   try {
     // Not `fetch`, which rejects the ports that browsers block.
     const { statusCode: status, headers, body } = await dispatcher.request(request);
-    return { status, headers, body: Buffer.from(await body.arrayBuffer()) };
+    const bytes = Buffer.from(await body.arrayBuffer());
+    // The chunks, and their concatenation.
+    allocating(2 * bytes.length);
+    return { status, headers, body: bytes };
   } catch (error) {
     throw rpcErrorOf(error);
   }

@@ -22,7 +22,7 @@
  *           | 9 postponed: size of the withheld reply, or 0 | 10 as 3, with the size      from format 4 on
  * ```
  */
-import { ByteReader, ByteWriter, FormatError } from '../../store/base/bytes.ts';
+import { ByteReader, ByteWriter, FormatError, VARINT_BYTES_MAX } from '../../store/base/bytes.ts';
 import {
   ONCE_BITS,
   readArguments,
@@ -49,6 +49,7 @@ import {
 } from '../engine/outcome.ts';
 import { isWrite, type Request, slowCallsOf } from '../engine/request.ts';
 import { type ClientLimits, LimitWriter, readLimits } from './reply-limits.ts';
+import { allocating } from '../../memory/garbage.ts';
 
 const FORMAT_VERSION = 1;
 const FORMAT_VERSION_WITH_LIMITS = 4;
@@ -79,6 +80,8 @@ const OUTCOME = {
 } as const;
 const NO_ORIGIN: readonly string[] = [];
 const NAME_BYTES_MAX = 128;
+/** The leader copies a reply when it encodes it, joins it with the others, and adds the header. */
+const REPLY_COPIES = 3;
 const BUFFER_BYTES = 16 * 1024;
 
 /** A request that can be forwarded: one that needs the leader. */
@@ -247,7 +250,11 @@ function readSender(reader: ByteReader): Sender | null {
 }
 
 export function encodeOutcomes(outcomes: readonly ForwardedOutcome[]): Uint8Array {
-  const writer = new ByteWriter(BUFFER_BYTES);
+  let bytes = BUFFER_BYTES;
+  for (const outcome of outcomes)
+    if (outcome.kind === 'reply') bytes += VARINT_BYTES_MAX + outcome.reply.length;
+  allocating(REPLY_COPIES * bytes);
+  const writer = new ByteWriter(bytes);
   writer.byte(FORMAT_VERSION);
   writer.varint(outcomes.length);
   for (const outcome of outcomes) {
