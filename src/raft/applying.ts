@@ -3,6 +3,7 @@
  * between two entries and serve its event loop, however long the backlog is.
  */
 import { announceCommit } from './deferral.ts';
+import { isStateObsolete } from './snapshots.ts';
 import type { Node } from './state.ts';
 import { asIndex, type Entry, type Index, invariant } from './types.ts';
 
@@ -11,7 +12,7 @@ export function applyCommitted(node: Node): void {
   if (node.restoring !== null || node.applyReading !== null || node.isApplyPaused) return;
   const { log, role } = node;
   const to = asIndex(Math.min(node.commitIndex, node.durableIndex, node.applyLimit));
-  if (to <= node.appliedIndex) return;
+  if (to <= node.appliedIndex || isStateObsolete(node)) return;
   const index = asIndex(node.appliedIndex + 1);
   if (role.name === 'leader' && (role.slowEntries[0] ?? Infinity) <= index) {
     role.slowEntries.shift();

@@ -105,6 +105,8 @@ export function freshProgress(node: Node): Progress {
     state: { name: 'probe', waiting: false, retryAt: 0 },
     deferred: { entries: 'no', rounds: 'no' },
     exemptUntil: Number.NEGATIVE_INFINITY,
+    lagAtSnapshot: Infinity,
+    isFallingBehind: false,
   };
 }
 

@@ -88,6 +88,7 @@ import {
   onUnreachable,
 } from './replication.ts';
 import {
+  compactUnneeded,
   onHeal,
   onInstallSnapshot,
   onInstallSnapshotReply,
@@ -96,6 +97,7 @@ import {
   onSnapshotFetchFailed,
   onSnapshotRestored,
   onSnapshotSaved,
+  onSnapshotStarted,
   restoreWhenDurable,
 } from './snapshots.ts';
 import { DEFAULT_LIMITS, type Node, type NodeOptions, resetElectionDeadline, send } from './state.ts';
@@ -184,6 +186,7 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     appliedIndex: applied,
     applyLimit: Infinity,
     durableIndex: recovered.lastIndex,
+    compactTo: asIndex(0),
     persist: {
       sequence: 0,
       inFlight: null,
@@ -245,6 +248,7 @@ function dispatch(node: Node, event: Event): void {
     case 'tick':
       node.diskLow = event.diskLow;
       onTick(node);
+      compactUnneeded(node);
       break;
     case 'fitness':
       node.unhealthy = event.unhealthy;
@@ -287,6 +291,9 @@ function dispatch(node: Node, event: Event): void {
       break;
     case 'releaseLog':
       onReleaseLog(node);
+      break;
+    case 'snapshotStarted':
+      onSnapshotStarted(node);
       break;
     case 'snapshotSaved':
       onSnapshotSaved(node, event.snapshot, event.compactTo);

@@ -162,6 +162,8 @@ function offerSnapshot(node: Node, to: NodeId, progress: Progress): void {
   invariant(snapshot !== null, () => `the log begins at ${node.log.firstIndex} but there is no snapshot`);
   const resendAt = node.now + SNAPSHOT_RESEND_HEARTBEATS * node.options.heartbeatMs;
   progress.state = { name: 'snapshot', snapshot, resendAt, fetching };
+  progress.lagAtSnapshot = Infinity;
+  progress.isFallingBehind = false;
   progress.waitsSince = null;
   send(node, to, { type: 'installSnapshot', term: node.term, snapshot });
 }

@@ -32,6 +32,24 @@ function appendAfter(previous: number, prevTerm: number): Message {
   };
 }
 
+/** `a` commits two entries and takes a snapshot. It keeps `tail` entries before that snapshot. */
+function writeAndSave(trio: Trio, tail = 0): SnapshotMeta {
+  for (const value of ['1', '2']) trio.propose('a', value);
+  const snapshot = snapshotAt(trio, trio.node('a').appliedIndex, trio.node('a').term);
+  trio.feed('a', { type: 'snapshotSaved', snapshot, compactTo: asIndex(snapshot.index - tail) });
+  return snapshot;
+}
+
+/** Returns the snapshot that `c` is fetching after a long absence. */
+function leaveBehind(trio: Trio): SnapshotMeta {
+  trio.isolate('c');
+  const snapshot = writeAndSave(trio);
+  trio.feed('a', { type: 'releaseLog' });
+  trio.heal();
+  trio.pass(300);
+  return snapshot;
+}
+
 const restored = (trio: Trio): number[] =>
   trio.reported('c', 'restoreSnapshot').map(({ snapshot }) => snapshot.index);
 
@@ -42,48 +60,86 @@ test('a follower that lost all appends in flight gets a snapshot after the log i
   for (const value of ['1', '2', '3']) trio.propose('a', value);
   const snapshot = snapshotAt(trio, trio.node('a').appliedIndex, trio.node('a').term);
   trio.feed('a', { type: 'snapshotSaved', snapshot, compactTo: snapshot.index });
+  trio.feed('a', { type: 'releaseLog' });
   trio.heal();
   trio.pass(300);
   expect(trio.reported('c', 'fetchSnapshot')).toEqual([{ type: 'fetchSnapshot', from: 'a', snapshot }]);
 });
 
-test('a snapshot offer delays compaction only while the member is responsive', () => {
-  const trio = new Trio(['a', 'b', 'c'], { windowMessages: 1 });
-  trio.elect('a');
+test('a member that fetches a snapshot delays compaction until it has been silent for long', () => {
+  const trio = Trio.ledBy('a');
+  const offered = leaveBehind(trio);
   trio.isolate('c');
-  const compact = (): number => {
-    for (const value of ['1', '2']) trio.propose('a', value);
-    const snapshot = snapshotAt(trio, trio.node('a').appliedIndex, trio.node('a').term);
-    trio.feed('a', { type: 'snapshotSaved', snapshot, compactTo: snapshot.index });
-    return trio.node('a').log.compacted.index;
-  };
-  const offered = compact();
-  expect(compact()).toBe(offered);
   trio.pass(1500);
-  expect(compact()).toBeGreaterThan(offered);
+  const newer = writeAndSave(trio);
+  expect(trio.node('a').log.compacted.index).toBe(offered.index);
+  trio.pass(10_000);
+  expect(trio.node('a').log.compacted.index).toBe(newer.index);
 });
+
+test('the leader keeps the entries after a fetched snapshot until the member has them', () => {
+  const trio = Trio.ledBy('a');
+  const snapshot = leaveBehind(trio);
+  trio.cut.add('a>c');
+  trio.feed('c', { type: 'snapshotFetched', from: asNodeId('a'), snapshot });
+  trio.feed('c', { type: 'snapshotRestored', index: snapshot.index });
+  const newer = writeAndSave(trio);
+  trio.heal();
+  trio.pass(500);
+  expect(trio.reported('c', 'fetchSnapshot')).toHaveLength(1);
+  expect(trio.node('c').appliedIndex).toBe(newer.index);
+  expect(trio.node('a').log.compacted.index).toBe(newer.index);
+});
+
+test('the leader stops keeping entries for a member that falls further behind', () => {
+  const trio = Trio.ledBy('a');
+  trio.cut.add('a>c');
+  writeAndSave(trio);
+  expect(trio.node('a').log.compacted.index).toBe(trio.node('c').log.lastIndex);
+  const { index } = writeAndSave(trio);
+  expect(trio.node('a').log.compacted.index).toBe(index);
+});
+
+test('the entries before a snapshot are removed when the next one starts', () => {
+  const trio = Trio.ledBy('a');
+  const { index } = writeAndSave(trio, 2);
+  expect(trio.node('a').log.compacted.index).toBe(index - 2);
+  trio.feed('a', { type: 'snapshotStarted' });
+  expect(trio.node('a').log.compacted.index).toBe(index);
+});
+
+test.each(['fetch', 'leader'])(
+  'a follower applies no old entries during a fetch, unless the %s fails',
+  (what) => {
+    const trio = Trio.ledBy('a');
+    trio.pass(HEARTBEAT_MS);
+    trio.feed('c', { type: 'applyPaused', entryMs: 0 });
+    trio.propose('a', 'old');
+    trio.pass(HEARTBEAT_MS);
+    const [from, snapshot] = [asNodeId('a'), leaveBehind(trio)];
+    const { commitIndex } = trio.node('c');
+    trio.feed('c', { type: 'applyMore' });
+    expect(trio.node('c').appliedIndex).toBe(commitIndex - 1);
+    trio.feed(
+      'c',
+      what === 'fetch' ? { type: 'snapshotFetchFailed', from, snapshot } : { type: 'peerDown', peer: from },
+    );
+    expect(trio.node('c').appliedIndex).toBe(commitIndex);
+  },
+);
 
 test('a newer snapshot does not restart a fetch in progress, and is offered when that fetch fails', () => {
   const trio = new Trio(['a', 'b', 'c'], { windowMessages: 1 });
   trio.elect('a');
-  trio.isolate('c');
-  const save = (): SnapshotMeta => {
-    for (const value of ['1', '2']) trio.propose('a', value);
-    const snapshot = snapshotAt(trio, trio.node('a').appliedIndex, trio.node('a').term);
-    trio.feed('a', { type: 'snapshotSaved', snapshot, compactTo: snapshot.index });
-    return snapshot;
-  };
   const fetched = (): number[] => trio.reported('c', 'fetchSnapshot').map(({ snapshot }) => snapshot.index);
-  const first = save();
-  trio.heal();
-  trio.pass(300);
-  const second = save();
+  const first = leaveBehind(trio);
+  const second = writeAndSave(trio);
   trio.pass(5000);
   expect(fetched()).toEqual([first.index]);
   trio.feed('c', { type: 'snapshotFetchFailed', from: asNodeId('a'), snapshot: first });
   trio.pass(300);
   expect(fetched()).toEqual([first.index, second.index]);
-  save();
+  writeAndSave(trio);
   trio.feed('c', { type: 'snapshotFetched', from: asNodeId('a'), snapshot: second });
   trio.feed('c', { type: 'snapshotRestored', index: second.index });
   trio.pass(300);

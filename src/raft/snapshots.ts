@@ -7,7 +7,7 @@
  *                   ─▶ restoreSnapshot ─▶ snapshotRestored
  */
 import { acknowledge, becomeProbe, commitTo, sendAppends } from './replication.ts';
-import { type Leader, type Node, send, sendWhenDurable } from './state.ts';
+import { type Leader, type Node, type Progress, send, sendWhenDurable } from './state.ts';
 import {
   asIndex,
   type Index,
@@ -19,10 +19,16 @@ import {
 } from './types.ts';
 
 /**
- * Compacts the log after this node wrote a snapshot: up to `compactTo`, except for entries that a member
- * fetching a snapshot still needs. An unresponsive member does not delay compaction: it may never return,
- * and log and snapshots would pile up meanwhile.
+ * A member that is catching up may be silent for this many election timeouts before its entries are removed.
  */
+const CATCH_UP_SILENCE_ELECTIONS = 10;
+
+/** Frees space for the new snapshot: the entries before the previous one would be removed after it anyway. */
+export function onSnapshotStarted(node: Node): void {
+  node.compactTo = asIndex(Math.min(node.log.snapshot?.index ?? 0, node.appliedIndex));
+  compactUnneeded(node);
+}
+
 export function onSnapshotSaved(node: Node, snapshot: SnapshotMeta, compactTo: Index): void {
   if (snapshot.index <= (node.log.snapshot?.index ?? 0)) return;
   invariant(
@@ -30,14 +36,51 @@ export function onSnapshotSaved(node: Node, snapshot: SnapshotMeta, compactTo: I
     () => `the snapshot at index ${snapshot.index} is ahead of the applied index ${node.appliedIndex}`,
   );
   node.log.snapshot = snapshot;
-  let to = Math.min(compactTo, snapshot.index, node.durableIndex);
+  node.compactTo = asIndex(Math.min(compactTo, snapshot.index));
   if (node.role.name === 'leader') {
-    for (const { state, lastContact } of node.role.progress.values()) {
-      const responsive = node.now - lastContact < node.options.electionMs;
-      if (state.name === 'snapshot' && responsive) to = Math.min(to, state.snapshot.index);
+    for (const progress of node.role.progress.values()) {
+      const position = positionOf(progress);
+      const lag = node.log.lastIndex - position;
+      const replays = progress.state.name !== 'snapshot' && position < node.compactTo;
+      // The log that is kept for a member that does not gain on the leader would grow without a bound.
+      progress.isFallingBehind = replays && lag >= progress.lagAtSnapshot;
+      progress.lagAtSnapshot = replays ? lag : Infinity;
     }
   }
+  compactUnneeded(node);
+}
+
+/**
+ * Compacts the log up to `compactTo`, except for the entries of members that are catching up. These would
+ * otherwise have to start over with another snapshot. Every tick removes what they no longer need.
+ */
+export function compactUnneeded(node: Node): void {
+  if (node.compactTo <= node.log.compacted.index) return;
+  let to = Math.min(node.compactTo, node.durableIndex);
+  if (node.role.name === 'leader')
+    for (const progress of node.role.progress.values())
+      if (isCatchingUp(node, progress)) to = Math.min(to, positionOf(progress));
   compact(node, to);
+}
+
+/** Returns the index after which the member needs the log. */
+function positionOf({ state, match, next }: Progress): number {
+  if (state.name === 'snapshot') return state.snapshot.index;
+  return state.name === 'probe' ? next - 1 : match;
+}
+
+/** An unresponsive member does not count: it may never return, and the log would pile up meanwhile. */
+function isCatchingUp(node: Node, { state, lastContact, isFallingBehind }: Progress): boolean {
+  if (isFallingBehind) return false;
+  const isReceiving = state.name === 'snapshot' ? state.fetching : state.name === 'replicate';
+  return node.now - lastContact < node.options.electionMs * (isReceiving ? CATCH_UP_SILENCE_ELECTIONS : 1);
+}
+
+/**
+ * Whether the leader's snapshot is about to replace the state, so that work on that state would be wasted.
+ */
+export function isStateObsolete({ fetching, leader, log }: Node): boolean {
+  return fetching !== null && fetching.from === leader && fetching.snapshot.index > log.lastIndex;
 }
 
 export function onReleaseLog(node: Node): void {

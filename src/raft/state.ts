@@ -101,6 +101,12 @@ export interface Progress {
   readonly deferred: Record<Traffic, 'no' | 'yes' | 'withheld'>;
   /** The member is not deferred before this time. */
   exemptUntil: number;
+  /**
+   * How many entries the member lacked at the leader's last snapshot; Infinity if it delayed no compaction.
+   */
+  lagAtSnapshot: number;
+  /** That lag has not shrunk between the last two snapshots. */
+  isFallingBehind: boolean;
 }
 
 /** What a leader may defer: new entries, and the heartbeats of ReadIndex rounds. */
@@ -338,6 +344,8 @@ export interface Node {
   applyLimit: number;
   /** Entries up to here are on this node's disk and are part of the log. */
   durableIndex: Index;
+  /** Entries up to here are in a snapshot, and are removed once no member needs them. */
+  compactTo: Index;
   readonly persist: PersistState;
   /**
    * A snapshot that replaces the state machine: first durable, then restored; nothing is applied meanwhile.

@@ -323,6 +323,7 @@ interface EventBase {
  *   it even if disk space is running out.
  * - `read`: results in `readReady` with the same id once the state machine may be read, or in `readFailed`.
  * - `logRead`: the entries requested by `readLog`; empty if they are no longer on disk.
+ * - `snapshotStarted`: the driver has begun to write a snapshot.
  * - `snapshotSaved`: the driver wrote a snapshot at an applied index; entries up to `compactTo` may be
  *   removed.
  * - `releaseLog`: compact the log up to the snapshot, even if a member still needs those entries.
@@ -363,6 +364,7 @@ export type Event = EventBase &
     | { readonly type: 'read'; readonly id: number }
     | { readonly type: 'logRead'; readonly id: number; readonly entries: readonly Entry[] }
     | { readonly type: 'releaseLog' }
+    | { readonly type: 'snapshotStarted' }
     | { readonly type: 'snapshotSaved'; readonly snapshot: SnapshotMeta; readonly compactTo: Index }
     | { readonly type: 'snapshotFetched'; readonly from: NodeId; readonly snapshot: SnapshotMeta }
     | { readonly type: 'snapshotFetchFailed'; readonly from: NodeId; readonly snapshot: SnapshotMeta }

@@ -132,6 +132,7 @@ function eventWords(event: Event): string | null {
       return `could not fetch snapshot ${event.snapshot.index}`;
     case 'tick':
     case 'releaseLog':
+    case 'snapshotStarted':
     case 'applyLimit':
     case 'applyPaused':
     case 'applyMore':
