@@ -110,6 +110,12 @@ const LINK_HEARTBEAT_MS = 500;
  */
 const REDIRECT_MS = 200;
 
+/**
+ * A final snapshot is aborted this long after the stop began. The supplied deployments kill after 20 s or
+ * more.
+ */
+const STOP_MS_MAX = 15_000;
+
 /** Timeout for receiving a complete HTTP request; the response may take longer. Node's own default. */
 const REQUEST_MS_MAX = 300_000;
 
@@ -353,6 +359,8 @@ class Server {
 
   /** Closes everything, even when one step fails. Rejects with the first failure. */
   async stop(): Promise<void> {
+    const deadline = systemClock.monotonic() + STOP_MS_MAX;
+    const failures: unknown[] = [];
     const steps: readonly (() => unknown)[] = [
       () => this.#timers.forEach((cancel) => cancel()),
       () => clearInterval(this.#idleCollector),
@@ -369,10 +377,10 @@ class Server {
       () => this.#http.close(),
       () => this.#tls?.stop(),
       () => this.#backups.stop(),
+      () => failures.length === 0 && this.#prepareRestart(deadline),
       () => this.#wal?.close(),
       () => this.#notes?.saved(),
     ];
-    const failures: unknown[] = [];
     for (const step of steps) {
       try {
         await step();
@@ -381,6 +389,12 @@ class Server {
       }
     }
     if (failures.length > 0) throw failures[0];
+  }
+
+  async #prepareRestart(deadline: number): Promise<void> {
+    // The watchers of a single node can resume only from the changes that it replays.
+    if (this.#driver?.onlyVoter === true && this.#notes?.isWatched === true) return;
+    await this.#driver?.prepareRestart(deadline - systemClock.monotonic());
   }
 
   /** URLs of the members, as given in `--peers`. */

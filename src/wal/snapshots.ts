@@ -20,6 +20,8 @@ import { digits } from './segment.ts';
 const CHUNK_BYTES = 256 * 1024;
 /** A snapshot is synced as it grows, because syncs of the log would wait behind one large sync at its end. */
 const UNSYNCED_BYTES_MAX = 1024 * 1024;
+/** The same when the log is no longer written. */
+const FINAL_UNSYNCED_BYTES_MAX = 16 * 1024 * 1024;
 const NAME = /^snapshot-(\d{16})-([0-9a-f]{8})\.snap$/;
 
 /** Identifies a finished file. */
@@ -165,7 +167,7 @@ export class Snapshots {
   }
 
   /** Starts a snapshot file. */
-  async create(state: SnapshotState): Promise<SnapshotWriter> {
+  async create(state: SnapshotState, isFinal = false): Promise<SnapshotWriter> {
     this.#temporaries += 1;
     const name = `snapshot-${this.#temporaries}.tmp`;
     const path = this.#path(name);
@@ -175,7 +177,7 @@ export class Snapshots {
     const put = async (buffers: readonly Uint8Array[], offset: number): Promise<void> => {
       try {
         await this.#change(() => file.write(buffers, offset));
-        if (offset - synced < UNSYNCED_BYTES_MAX) return;
+        if (offset - synced < (isFinal ? FINAL_UNSYNCED_BYTES_MAX : UNSYNCED_BYTES_MAX)) return;
         synced = offset;
         await this.#change(() => file.sync());
       } catch (error) {

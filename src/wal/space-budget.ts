@@ -89,7 +89,7 @@ export class SpaceBudget {
       await release();
       await this.#readFreeBytes();
     }
-    const freed = this.#uncoveredBytes + Math.max(0, this.#last.bytes - this.#likelyBytes);
+    const freed = this.#uncoveredBytes + Math.max(0, this.#last.bytes - this.likelyBytes);
     // A write can add to both the log and the data.
     const isWorthwhile = freed >= Math.max(wal.segmentBytes, this.spareBytes - 2 * incoming);
     this.isSnapshotDue = this.#reservation === null && isWorthwhile && this.#mayFit;
@@ -107,7 +107,7 @@ export class SpaceBudget {
       this.#failed.freeBytes = Math.min(this.#failed.freeBytes, this.freeBytes);
     // New data may take as much space in a snapshot as in memory, even if the old data took less.
     const added = Math.max(store.bytes - this.#lastDataBytes, this.#uncoveredBytes);
-    const largest = Math.max(this.#likelyBytes, Math.min(store.bytes, this.#last.bytes + added));
+    const largest = Math.max(this.likelyBytes, Math.min(store.bytes, this.#last.bytes + added));
     this.neededBytes = Math.max(this.minimumBytes, largest + MARGIN_SEGMENTS * wal.segmentBytes);
   }
 
@@ -120,7 +120,7 @@ export class SpaceBudget {
   }
 
   /** The size of a snapshot, if the data is of the same kind as in the last one. */
-  get #likelyBytes(): number {
+  get likelyBytes(): number {
     const { bytes } = this.#options.store;
     if (this.#lastDataBytes === 0) return bytes;
     const scaled = Math.ceil((bytes * this.#last.bytes) / this.#lastDataBytes);
@@ -132,7 +132,7 @@ export class SpaceBudget {
    * small to matter.
    */
   get #mayFit(): boolean {
-    const [likely, failed] = [this.#likelyBytes, this.#failed];
+    const [likely, failed] = [this.likelyBytes, this.#failed];
     if (likely >= this.freeBytes) return false;
     if (failed === null || likely < Math.max(failed.likelyBytes / 2, this.#uncheckedBytes)) return true;
     return this.freeBytes - likely >= failed.freeBytes - failed.likelyBytes + this.#options.wal.segmentBytes;
@@ -166,7 +166,7 @@ export class SpaceBudget {
   beginSnapshot(): Reservation {
     this.isSnapshotDue = false;
     // Even a failed attempt to create a segment fills the disk for a moment.
-    const fitsSegment = this.freeBytes - this.#likelyBytes >= this.#options.wal.segmentBytes;
+    const fitsSegment = this.freeBytes - this.likelyBytes >= this.#options.wal.segmentBytes;
     return (this.#reservation = {
       writtenBytes: 0,
       loggedBytes: 0,
@@ -174,7 +174,7 @@ export class SpaceBudget {
       loggedBytesMax: fitsSegment
         ? Math.max((this.spareBytes - this.unmeasuredBytes) / 2, this.#uncheckedBytes)
         : 0,
-      likelyBytes: this.#likelyBytes,
+      likelyBytes: this.likelyBytes,
       freeBytes: this.freeBytes,
     });
   }

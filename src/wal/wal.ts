@@ -291,9 +291,9 @@ export class Wal {
     await this.#remove(replaced);
   }
 
-  /** Starts a snapshot of the state after applying the entry `state.index`. */
-  createSnapshot(state: SnapshotState): Promise<SnapshotWriter> {
-    return this.#snapshots.create(state);
+  /** Starts a snapshot of the state after applying the entry `state.index`. `isFinal`: no append follows. */
+  createSnapshot(state: SnapshotState, isFinal = false): Promise<SnapshotWriter> {
+    return this.#snapshots.create(state, isFinal);
   }
 
   /** Opens a snapshot in this directory for reading. */

@@ -1,3 +1,4 @@
+import { readdirSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import { expect, onTestFinished, test } from 'vitest';
@@ -51,6 +52,8 @@ test('a node that was down for a long time receives a snapshot, catches up, and 
   const cluster = await startCluster(3, ['--snapshot-entries', '100']);
   const leader = await cluster.leader();
   const [away, other] = cluster.nodes.filter((node) => node !== leader);
+  await cluster.converged();
+  expect(await call(away!, 'SAVE')).toBe('OK');
   await cluster.kill(away!, 'SIGKILL');
   const client = new Redis(leader.port);
   for (let count = 0; count < 500; count += 1) await client.set(`{k}${count}`, 'x'.repeat(1000));
@@ -58,6 +61,9 @@ test('a node that was down for a long time receives a snapshot, catches up, and 
   await cluster.launch(away!);
   await cluster.converged();
   expect(cluster.logOf(away!)).toContain('snapshot restored');
+  await expect
+    .poll(() => readdirSync(away!.directory).filter((name) => name.endsWith('.snap')))
+    .toHaveLength(1);
   client.disconnect();
   // Without the other follower, a majority can only agree on data that the returned node holds.
   await cluster.kill(other!, 'SIGKILL');

@@ -8,7 +8,7 @@ import { StateMachine } from '../../store/state-machine.ts';
 import { Wal } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
 import { Driver } from './driver.ts';
-import { restoreStore } from './snapshotter.ts';
+import { FINAL_APPLY_MS_MIN, restoreStore } from './snapshotter.ts';
 import { kernelError } from '../../../test/sim/file-system.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
 
@@ -21,7 +21,7 @@ interface World {
   /** Makes the check of the free space run now. */
   look(): void;
   wall: number;
-  run(line: string): Promise<string>;
+  readonly run: (line: string) => Promise<string>;
 }
 
 async function start(storage = new FaultyStorage()): Promise<World> {
@@ -245,4 +245,30 @@ test('an expired key does not block reads while its expiry cannot be written to 
   world.storage.free = 2 ** 40;
   world.look();
   await expect.poll(() => world.run('GET a')).toBe('nil');
+});
+
+test('a node that stops with a long log replaces it by a snapshot, and starts from that', async () => {
+  const { driver, wal, storage, run } = await start();
+  for (let count = 0; count < 20; count += 1) await run(`SET k${count} ${'x'.repeat(3000)}`);
+  driver.snapshotter.applied(0, FINAL_APPLY_MS_MIN);
+  await driver.stop();
+  await driver.prepareRestart(60_000);
+  expect(wal.firstIndex).toBeGreaterThan(1);
+  await wal.close();
+  const next = await start(storage);
+  expect(next.driver.status()).toMatchObject({ snapshotIndex: driver.store.appliedIndex, keys: 20 });
+});
+
+test('a node that has failed in an entry takes no snapshot when it stops', async () => {
+  const { driver, fatal, run } = await start();
+  await run('SET a 1');
+  driver.snapshotter.applied(0, FINAL_APPLY_MS_MIN);
+  vi.spyOn(driver.replicaCheck, 'applied').mockImplementation(() => {
+    throw new Error('a bug');
+  });
+  void run('SET a 2');
+  await expect.poll(() => fatal).toHaveLength(1);
+  await driver.stop();
+  await driver.prepareRestart(60_000);
+  expect(driver.snapshots.taken).toBe(0);
 });

@@ -18,11 +18,13 @@ import { FitCheck } from '../../memory/fit-check.ts';
 import { expectedStallMs, whileBusy } from '../../raft/busy.ts';
 import { isDiskStuck } from '../../raft/election.ts';
 import { configurationOf, type Node, openNode, step } from '../../raft/node.ts';
+import { isStateObsolete } from '../../raft/snapshots.ts';
 import {
   type Effect,
   type Entry,
   EntryType,
   type Event,
+  type Index,
   type MembershipChange,
   type Message,
   type NodeId,
@@ -113,6 +115,9 @@ export class Driver implements Engine {
   readonly #events: Plain<Event>[] = [];
   #stepping = false;
   #stopped = false;
+  #hasFailed = false;
+  /** How far the last snapshot allows the log to be compacted, if it was taken after the stop. */
+  #finalCompactTo: Index | null = null;
   #diskBusy = false;
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
   /** Functions that cancel the timers. */
@@ -222,6 +227,7 @@ export class Driver implements Engine {
       logger,
       heap: options.heap,
       leader: () => this.#node.leader,
+      isReplaying: () => !this.caughtUp,
       ...(options.compare ?? { everyMs: 0, ask: () => Promise.reject(new Error('comparison is disabled')) }),
     });
     this.snapshotter = new Snapshotter({
@@ -232,7 +238,8 @@ export class Driver implements Engine {
       peers,
       snapshot: options.recovered.snapshot,
       isAllowed: () => this.#rescue.records.allowSnapshot,
-      onTaken: (snapshot, compactTo) => this.#step({ type: 'snapshotSaved', snapshot, compactTo }),
+      onStarted: () => this.#step({ type: 'snapshotStarted' }),
+      onTaken: (snapshot, compactTo) => this.#onSnapshotTaken(snapshot, compactTo),
       onFailure: (error) => this.#fail(error),
       onCorrupt: () => {
         if (this.leading) this.#requests.advanceTime();
@@ -402,6 +409,14 @@ export class Driver implements Engine {
     this.replicaCheck.stop();
     this.#requests.leadershipLost();
     await this.#log.finished();
+  }
+
+  /** Call after {@link stop}. See {@link Snapshotter.takeFinal}. */
+  async prepareRestart(limitMs: number): Promise<void> {
+    // After a failure, the store may hold a part of an entry.
+    if (this.#hasFailed || this.isStuck || isStateObsolete(this.#node)) return;
+    await this.snapshotter.takeFinal(limitMs);
+    if (this.#finalCompactTo !== null) await compactLog(this.#options.wal, this.#finalCompactTo);
   }
 
   #end(): void {
@@ -863,6 +878,14 @@ export class Driver implements Engine {
     return this.snapshotter.takeNow();
   }
 
+  #onSnapshotTaken(snapshot: SnapshotMeta, compactTo: Index): void {
+    if (this.#stopped) this.#finalCompactTo = compactTo;
+    this.#step({ type: 'snapshotSaved', snapshot, compactTo });
+    // A compaction removes the older snapshots, but a member may delay it.
+    if (!this.#stopped && this.#node.log.compacted.index < compactTo)
+      this.#background(this.#options.wal.purgeSnapshots(1));
+  }
+
   async #restoreSnapshot(snapshot: SnapshotMeta): Promise<void> {
     const restored = this.snapshotter.restore(snapshot);
     this.replicaCheck.restoring(restored);
@@ -872,9 +895,11 @@ export class Driver implements Engine {
     this.replicaCheck.restored();
     this.#step({ type: 'snapshotRestored', index: snapshot.index });
     this.#requests.restored();
+    if (this.#node.restoring === null) await this.#options.wal.purgeSnapshots(1);
   }
 
   #fetchSnapshot(from: NodeId, snapshot: SnapshotMeta): void {
+    if (isStateObsolete(this.#node)) this.snapshotter.abortObsolete();
     this.snapshotter.fetch(from, snapshot).then(
       () => this.#step({ type: 'snapshotFetched', from, snapshot }),
       // The snapshotter has logged why.
@@ -888,6 +913,7 @@ export class Driver implements Engine {
   }
 
   #fail(error: unknown): void {
+    this.#hasFailed = true;
     if (this.#stopped) return;
     this.#end();
     this.#options.onFatal(error);

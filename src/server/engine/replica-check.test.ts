@@ -1,5 +1,5 @@
 import { pino } from 'pino';
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { asNodeId, type NodeId } from '../../raft/types.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { type Clock, systemClock } from '../clock.ts';
@@ -19,12 +19,14 @@ interface Member {
 let leader: NodeId | null;
 let members: Member[];
 let rpcs: number;
+let replaying: Member | undefined;
 /** Pending pauses; `null`: pauses end immediately. */
 let waits: (() => void)[] | null;
 
 beforeEach(() => {
   leader = asNodeId('n1');
   rpcs = 0;
+  replaying = undefined;
   waits = null;
   members = ['n1', 'n2', 'n3'].map(member);
 });
@@ -50,6 +52,7 @@ function member(name: string): Member {
     logger: pino({}, { write }),
     everyMs: EVERY_MS,
     leader: () => leader,
+    isReplaying: () => replaying?.id === id,
     ask: async (to, _rpc, body) => {
       rpcs += 1;
       return members.find((other) => other.id === to)!.check.respond(body);
@@ -181,4 +184,16 @@ test('computing a requested digest restarts when most of the data is deleted', a
   await new Promise(setImmediate);
   apply('FLUSHALL');
   expect(await digest).toEqual({ index: 4, digest: store.digest() });
+});
+
+test('a member computes no digest while it replays its log', async () => {
+  replaying = members[1]!;
+  const startDigest = vi.spyOn(replaying.store, 'startDigest');
+  entry(EVERY_MS + 1, 'a');
+  replaying = undefined;
+  entry(EVERY_MS + 2, 'b');
+  expect(startDigest).not.toHaveBeenCalled();
+  entry(2 * EVERY_MS, 'c');
+  expect(startDigest).toHaveBeenCalledOnce();
+  await settled();
 });

@@ -54,6 +54,8 @@ export interface ReplicaCheckOptions {
   readonly everyMs: number;
   /** Returns the leader, this node included; `null` if none is known. */
   readonly leader: () => NodeId | null;
+  /** Whether this node applies old entries after its start. Their comparisons are over. */
+  readonly isReplaying?: () => boolean;
   readonly ask: (to: NodeId, rpc: string, body: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>;
 }
 
@@ -97,6 +99,7 @@ export class ReplicaCheck {
     const period = this.#periodNow();
     if (period === this.#period) return;
     this.#period = period;
+    if (this.#options.isReplaying?.() === true) return;
     this.#comparedAt = this.#options.store.appliedIndex;
     if (this.#busy || this.#stopped) return;
     this.#busy = true;

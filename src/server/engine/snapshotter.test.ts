@@ -7,7 +7,12 @@ import { dataCommands } from '../../store/table.ts';
 import { SpaceBudget } from '../../wal/space-budget.ts';
 import { type Wal, WalError, type WalErrorCode } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
-import { SNAPSHOT_APPLY_MS, Snapshotter, type SnapshotterOptions } from './snapshotter.ts';
+import {
+  FINAL_APPLY_MS_MIN,
+  SNAPSHOT_APPLY_MS,
+  Snapshotter,
+  type SnapshotterOptions,
+} from './snapshotter.ts';
 import { applyEntry } from '../testing/requests.ts';
 
 const state = {
@@ -312,3 +317,57 @@ test('a snapshot starts again with the current state when most of the data are d
     { index: 3, outcome: 'finished' },
   ]);
 });
+
+/** A snapshotter after one entry that took `applyMs`. `ends` records how each of its files has ended. */
+function afterEntry(applyMs: number, clock = systemClock): { snapshotter: Snapshotter; ends: string[] } {
+  const store = new StateMachine();
+  applyEntry(store, 1, 'SET a 1');
+  const ends: string[] = [];
+  const writer = {
+    write: async () => {},
+    abort: async () => ends.push('aborted'),
+    finish: async () => {
+      ends.push('finished');
+      return { ...state, bytes: 1, checksum: 1 };
+    },
+  };
+  const wal = { createSnapshot: async () => writer, blockBytes: 1 } as unknown as Wal;
+  const log = { termAt: () => state.term, configurationAt: () => state };
+  const node = { log, appliedIndex: 1, restoring: null } as unknown as SnapshotterOptions['node'];
+  const snapshotter = snapshotterWith({ store, wal, node, clock });
+  snapshotter.applied(10, applyMs);
+  return { snapshotter, ends };
+}
+
+test.each([
+  [FINAL_APPLY_MS_MIN - 1, ['aborted']],
+  [FINAL_APPLY_MS_MIN, ['aborted', 'finished']],
+])('a stop during a snapshot, after %i ms of entries, leaves the snapshots %j', async (applyMs, expected) => {
+  const { snapshotter, ends } = afterEntry(applyMs);
+  snapshotter.takeIfDue();
+  snapshotter.stop();
+  await snapshotter.takeFinal(60_000);
+  await expect.poll(() => ends).toEqual(expected);
+});
+
+test('the final snapshot is aborted at its time limit', async () => {
+  const after = (_ms: number, expire: () => void) => {
+    queueMicrotask(expire);
+    return () => {};
+  };
+  const { snapshotter, ends } = afterEntry(FINAL_APPLY_MS_MIN, { ...systemClock, after });
+  snapshotter.stop();
+  await snapshotter.takeFinal(60_000);
+  expect(ends).toEqual(['aborted']);
+});
+
+test.each([false, true])(
+  'a snapshot of an obsolete state is finished only if it drops the log: %s',
+  async (dropsLog) => {
+    const { snapshotter } = afterEntry(0);
+    if (dropsLog) snapshotter.dropLog();
+    const taken = snapshotter.take(state);
+    snapshotter.abortObsolete();
+    expect(await taken).toBe(dropsLog);
+  },
+);

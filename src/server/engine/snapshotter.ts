@@ -43,6 +43,14 @@ const HELD_SHARE_MAX = 1 / 16;
  * Fraction of the entries between two snapshots that stays in the log, for members that were briefly offline.
  */
 const KEPT_TAIL_SHARE = 0.5;
+/** A stopping node takes no snapshot to save less replay time than this. */
+export const FINAL_APPLY_MS_MIN: number = 250;
+/** The assumed speed of a snapshot on a node that does nothing else. */
+const FINAL_BYTES_PER_MS = 300_000;
+/**
+ * A replay also reads and decodes the entries, so it takes about this many times as long as applying them.
+ */
+const REPLAY_FACTOR = 2;
 
 /** The log position and configuration that a snapshot of the applied state would have. */
 type AppliedState = Omit<SnapshotMeta, 'bytes' | 'checksum'>;
@@ -64,6 +72,7 @@ export interface SnapshotterOptions {
   readonly snapshot: Pick<SnapshotMeta, 'index' | 'bytes'> | null;
   /** Whether the current state may be saved. Missing: always. */
   readonly isAllowed?: () => boolean;
+  readonly onStarted?: () => void;
   /** Called when a snapshot is on the disk, and the log may be compacted up to `compactTo`. */
   readonly onTaken: (snapshot: SnapshotMeta, compactTo: Index) => void;
   /** Called when a snapshot fails for a reason other than a full disk. This is fatal. */
@@ -80,6 +89,7 @@ interface SnapshotInProgress {
   readonly encoder: SnapshotEncoder;
   readonly holdsTooMuch: ((dataBytes: number) => boolean) | undefined;
   readonly reservation: Reservation;
+  readonly dropsLog: boolean;
   aborted: boolean;
   /** It was aborted to free its old values, and starts again with the current state. */
   restarts: boolean;
@@ -90,6 +100,8 @@ export class Snapshotter {
   #entriesSince = 0;
   #bytesSince = 0;
   #applyMsSince = 0;
+  /** The time that the entries after the last complete snapshot took. A restart would apply them again. */
+  #unsavedMs = 0;
   /** The snapshot that this node took or restored last. */
   #last: Pick<SnapshotMeta, 'index' | 'bytes'>;
   /** The size of the data in that snapshot, in memory. */
@@ -124,6 +136,7 @@ export class Snapshotter {
   applied(payloadBytes: number, ms: number): void {
     const bytes = Math.max(payloadBytes, this.#options.wal.blockBytes);
     this.#applyMsSince += ms;
+    this.#unsavedMs += ms;
     this.#entriesSince += 1;
     this.#bytesSince += bytes;
     if (this.#taking?.holdsTooMuch?.(this.#options.store.bytes) === true) this.dropOldValues();
@@ -134,6 +147,11 @@ export class Snapshotter {
     if (this.#taking === null || this.#taking.aborted || this.#taking.encoder.hasEnded) return;
     this.#abortTaking();
     this.#taking.restarts = true;
+  }
+
+  /** Aborts the snapshot in progress, unless it frees disk space, which the leader's snapshot may need. */
+  abortObsolete(): void {
+    if (this.#taking?.dropsLog === false && !this.#taking.encoder.hasEnded) this.#abortTaking();
   }
 
   /** Makes a snapshot due that replaces the whole log, so that lagging members don't have to replay it. */
@@ -161,6 +179,27 @@ export class Snapshotter {
       if (state !== null) return this.take(state);
       await nextTurn(clock);
     }
+  }
+
+  /**
+   * Call after {@link stop}. Takes a snapshot if that is cheaper than replaying the log at the next start,
+   * and aborts it after `limitMs`.
+   */
+  async takeFinal(limitMs: number): Promise<void> {
+    const { space, clock, logger, isAllowed } = this.#options;
+    const writeMs = space.likelyBytes / FINAL_BYTES_PER_MS;
+    if (this.#unsavedMs < Math.max(FINAL_APPLY_MS_MIN, writeMs / REPLAY_FACTOR)) return;
+    if (writeMs > limitMs || space.spareBytes < 0 || isAllowed?.() === false) return;
+    // An aborted snapshot has to remove its file first.
+    await this.#outcome;
+    const state = this.#appliedState();
+    if (state === null) return;
+    logger.info('taking a snapshot, so that the next start is faster');
+    const cancel = clock.after(limitMs, () => {
+      logger.info('the snapshot takes too long; the next start replays the log instead');
+      this.#abortTaking();
+    });
+    await this.take(state).finally(cancel);
   }
 
   /** Returns null if log and store differ: a later entry of the same step may have moved the log on. */
@@ -209,6 +248,7 @@ export class Snapshotter {
       encoder: store.startSnapshot(),
       holdsTooMuch,
       reservation: space.beginSnapshot(),
+      dropsLog,
       aborted: false,
       restarts: false,
     };
@@ -216,12 +256,14 @@ export class Snapshotter {
     // If this snapshot fails too, the next fetch by another node triggers a new one.
     this.#isCorrupt = false;
     const dataBytes = store.bytes;
+    const savedMs = this.#unsavedMs;
     const keep = dropsLog ? 0 : Math.floor(this.#entriesSince * KEPT_TAIL_SHARE);
     this.#dropsLog = false;
     this.#entriesSince = 0;
     this.#bytesSince = 0;
     this.#applyMsSince = 0;
     const startedAt = clock.monotonic();
+    this.#options.onStarted?.();
     let snapshot: SnapshotMeta | null = null;
     try {
       snapshot = await this.#write(state, taking);
@@ -247,6 +289,7 @@ export class Snapshotter {
     this.#history.lastOk = snapshot !== null;
     this.#history.lastSeconds = Math.floor(ms / 1000);
     if (snapshot === null) return false;
+    this.#unsavedMs -= savedMs;
     this.#history.taken += 1;
     this.#history.lastAt = Math.floor(clock.wall() / 1000);
     this.#last = snapshot;
@@ -267,11 +310,12 @@ export class Snapshotter {
   /** Returns null when the snapshot was aborted. Removes an unfinished file. */
   async #write(state: AppliedState, taking: SnapshotInProgress): Promise<SnapshotMeta | null> {
     const { store, wal, clock } = this.#options;
-    const writer = await wal.createSnapshot(state);
+    const writer = await wal.createSnapshot(state, this.#stopped);
     try {
       for (let paced = this.#paceBytes; !taking.aborted; ) {
         const { heldBytes } = taking.encoder;
-        const due = heldBytes > store.bytes * HELD_SHARE_MAX ? Infinity : this.#paceBytes - paced;
+        const hurries = this.#stopped || heldBytes > store.bytes * HELD_SHARE_MAX;
+        const due = hurries ? Infinity : this.#paceBytes - paced;
         paced = this.#paceBytes;
         const block = taking.encoder.next(Math.min(Math.max(due, SLICE_BYTES_MIN), SLICE_BYTES_MAX));
         if (block === null) return await writer.finish();
@@ -298,6 +342,7 @@ export class Snapshotter {
     this.#entriesSince = 0;
     this.#bytesSince = 0;
     this.#applyMsSince = 0;
+    this.#unsavedMs = 0;
     this.#options.space.saved(snapshot, store.bytes);
     this.#last = snapshot;
     this.dataBytes = store.bytes;

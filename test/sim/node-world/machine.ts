@@ -92,6 +92,8 @@ export class Machine implements Subject, Process {
   corruptBeforeStart = false;
   /** Whether the process has had a fatal error, and is about to exit. */
   isExiting = false;
+  /** Whether a graceful stop has begun. A process runs only one. */
+  isStopping = false;
   crashSource: CrashSource | null = null;
   /**
    * The instance of the server's modules that this process runs (see `copies.ts`). For speed, only one
@@ -278,6 +280,7 @@ export class Machine implements Subject, Process {
     this.appliedBefore = Math.max(this.appliedBefore, this.applied);
     this.isUp = false;
     this.isExiting = false;
+    this.isStopping = false;
     this.driver = null;
     this.lockWaits = null;
     this.wal = null;
@@ -292,8 +295,10 @@ export class Machine implements Subject, Process {
   async stop(): Promise<boolean> {
     const { driver, wal } = this;
     if (driver === null || wal === null) return false;
+    this.isStopping = true;
     const isTransferred = await driver.transferLeadership();
     await driver.stop();
+    await driver.prepareRestart(1000);
     await wal.close();
     return isTransferred;
   }

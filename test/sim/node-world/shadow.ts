@@ -107,9 +107,16 @@ export class Shadow implements DurableState {
       this.#compact(to);
       return compact(to);
     };
-    wal.createSnapshot = (state) => {
+    wal.createSnapshot = async (state, isFinal) => {
       this.#files.add(state.index);
-      return create(state);
+      const writer = await create(state, isFinal);
+      // The core has stopped before a final snapshot, so no event reports it.
+      const finish = async (): Promise<SnapshotMeta> => {
+        const snapshot = await writer.finish();
+        this.saved(snapshot);
+        return snapshot;
+      };
+      return isFinal === true ? { ...writer, finish } : writer;
     };
     wal.receiveSnapshot = (meta) => {
       this.#files.add(meta.index);
@@ -117,7 +124,7 @@ export class Shadow implements DurableState {
     };
   }
 
-  /** Records a complete snapshot file that this node wrote itself. */
+  /** Records a complete snapshot file that this node wrote itself, or healed from. */
   saved(snapshot: SnapshotMeta): void {
     this.#files.add(snapshot.index);
     if (snapshot.index > (this.snapshot?.index ?? 0)) this.snapshot = snapshot;

@@ -360,7 +360,7 @@ export class NodeWorld {
 
   /** Stops the process as SIGTERM does. */
   stop(machine: Machine): void {
-    if (machine.driver === null) return;
+    if (machine.driver === null || machine.isStopping) return;
     const { life } = machine;
     this.note(machine, 'is told to stop');
     this.disturb();

@@ -115,6 +115,7 @@ export class CrashingNode implements CrashSource {
     const world = this.#world;
     if (effect.type === 'restoreSnapshot') {
       world.note(this.machine, `restores snapshot ${effect.snapshot.index}`);
+      this.machine.disk.saved(effect.snapshot);
       if (stuck !== null)
         world.reach(stuck.reason === 'crashed' ? 'healed after crashes' : 'healed after diverging');
     } else if (effect.type === 'send' && effect.message.type === 'timeoutNow' && stuck !== null) {
