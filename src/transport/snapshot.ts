@@ -14,6 +14,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
+import { allocating } from '../memory/garbage.ts';
 import { type Index, type SnapshotMeta, asIndex } from '../raft/types.ts';
 import { connectionTo, redialDelay, type IncomingOptions } from './incoming.ts';
 
@@ -27,6 +28,8 @@ const SNAPSHOT_BYTES_PER_SECOND_MAX = 64 * 1024 * 1024;
  */
 const SNAPSHOT_FAILURES_MAX = 8;
 
+/** Each side reads the bytes into new memory, and copies them once. */
+const CHUNK_COPIES = 2;
 const HEAD_BYTES = 16;
 const CRC_BYTES = 4;
 const NAME = /^([1-9][0-9]{0,15})-([0-9a-f]{8})$/;
@@ -90,6 +93,7 @@ export async function* encodeSnapshot(
       const now = performance.now();
       if (nextAt > now) await sleep(nextAt - now);
       nextAt = Math.max(nextAt, now) + (bytes.length / SNAPSHOT_BYTES_PER_SECOND_MAX) * 1000;
+      allocating(CHUNK_COPIES * bytes.length);
       yield encodeChunk(at, bytes);
       at += bytes.length;
     }
@@ -195,18 +199,25 @@ function asBroken(error: unknown): ConnectionError {
 async function* chunksOf(
   body: AsyncIterable<Buffer>,
 ): AsyncGenerator<{ offset: number; bytes: Buffer }, void, void> {
-  let held: Buffer = Buffer.alloc(0);
+  let parts: Buffer[] = [];
+  let missingBytes = HEAD_BYTES;
   const pieces = body[Symbol.asyncIterator]();
   try {
     for (;;) {
       const next = await pieces.next().catch(asBroken);
       if (next instanceof ConnectionError) throw next;
       if (next.done === true) return;
-      held = held.length === 0 ? next.value : Buffer.concat([held, next.value]);
+      parts.push(next.value);
+      missingBytes -= next.value.length;
+      if (missingBytes > 0) continue;
+      let held = Buffer.concat(parts);
+      allocating(CHUNK_COPIES * held.length);
       for (let chunk = firstChunk(held); chunk !== null; chunk = firstChunk(held)) {
         held = held.subarray(HEAD_BYTES + chunk.bytes.length);
         yield chunk;
       }
+      parts = [held];
+      missingBytes = HEAD_BYTES + (held.length < HEAD_BYTES ? 0 : held.readUInt32LE(4)) - held.length;
     }
   } finally {
     await pieces.return?.();
