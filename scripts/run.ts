@@ -31,6 +31,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       cpu: 'test/cpu/main.ts',
       extremes: 'test/extremes/main.ts',
       http: 'test/http/main.ts',
+      large: 'test/large/main.ts',
       memory: 'test/memory/main.ts',
       shards: 'test/shards/main.ts',
       upgrade: 'test/upgrade/main.ts',
