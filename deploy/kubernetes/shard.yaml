@@ -71,6 +71,7 @@ spec:
         runAsUser: 1000
         seccompProfile:
           type: RuntimeDefault
+      # Covers the preStop hook, and up to 15 s for a final snapshot.
       terminationGracePeriodSeconds: 40
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -121,7 +122,7 @@ spec:
           ports:
             - { name: redis, containerPort: 6380 }
             - { name: http, containerPort: 7380 }
-          # The node responds even while it loads its data or waits for the other nodes.
+          # The node responds even while it loads its data or waits for the other nodes, so it needs no startup probe.
           livenessProbe:
             httpGet: { path: /livez, port: http }
             periodSeconds: 10

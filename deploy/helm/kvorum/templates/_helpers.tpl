@@ -148,3 +148,9 @@ envFrom:
 {{ toYaml . }}
 {{- end }}
 {{- end }}
+
+{{/* The bytes of a size that values.schema.json accepts, such as 1.5Gi. */}}
+{{- define "kvorum.bytes" -}}
+{{- $units := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[MGT]i?$" .)) | int64 -}}
+{{- end }}

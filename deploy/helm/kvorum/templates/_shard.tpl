@@ -68,6 +68,7 @@ spec:
       {{- end }}
     spec:
       {{- include "kvorum.pod" $root | nindent 6 }}
+      # Covers the preStop hook, and up to 15 s for a final snapshot.
       terminationGracePeriodSeconds: 40
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -127,7 +128,7 @@ spec:
             {{- end }}
             {{- with $values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports: {{- include "kvorum.ports" $root | replace "port:" "containerPort:" | nindent 12 }}
-          # The node responds even while it loads its data or waits for the other nodes.
+          # The node responds even while it loads its data or waits for the other nodes, so it needs no startup probe.
           livenessProbe:
             httpGet: { path: /livez, port: http{{ $scheme }} }
             periodSeconds: 10
