@@ -36,12 +36,11 @@ export class DataSize {
     );
   }
 
-  copy(): DataSize {
-    const copy = new DataSize();
-    copy.#bytes = this.#bytes;
-    copy.#savedBySmall = this.#savedBySmall;
-    copy.#savedByDocuments = this.#savedByDocuments;
-    copy.#savedByLarger = this.#savedByLarger;
-    return copy;
+  copyFrom(other: DataSize): this {
+    this.#bytes = other.#bytes;
+    this.#savedBySmall = other.#savedBySmall;
+    this.#savedByDocuments = other.#savedByDocuments;
+    this.#savedByLarger = other.#savedByLarger;
+    return this;
   }
 }

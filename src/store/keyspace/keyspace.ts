@@ -88,6 +88,9 @@ export class Keyspace {
   #parts = new PartExpiries();
   #size = 0;
   #dataSize = new DataSize();
+  /** The last request that added a key to the undo log, and the size before its first such key changed. */
+  #savingRequest = -1;
+  readonly #dataSizeBefore = new DataSize();
   /** Open point-in-time views of all keys. Usually none, and never many. */
   #views: readonly View[] = [];
   /** Entries whose collections the current command is changing. `#dataSize` doesn't count their values. */
@@ -593,7 +596,7 @@ export class Keyspace {
     this.#parts.track(key, value ?? '');
     this.#removals[bucketOf(hash)] = saved.removal;
     this.#size = saved.size;
-    this.#dataSize = saved.dataSize;
+    this.#dataSize.copyFrom(this.#dataSizeBefore);
     this.#changing = [];
     for (const view of this.#views) view.afterUndo();
   }
@@ -674,8 +677,10 @@ export class Keyspace {
   #save(key: string, entry: Entry | undefined): void {
     const { undo } = this.#common;
     if (entry !== undefined && entry.version > undo.writeNumber) return;
+    if (this.#savingRequest !== undo.serial) this.#dataSizeBefore.copyFrom(this.#dataSize);
+    this.#savingRequest = undo.serial;
     const removal = this.#removals[bucketOf(fnv1a(key))] ?? 0;
-    const saved = new SavedKey(this, key, entry, this.#dataSize, removal);
+    const saved = new SavedKey(this, key, entry, removal);
     undo.add(saved, saved.heldBytes);
   }
 
@@ -685,7 +690,7 @@ export class Keyspace {
   #saveAll(): void {
     if (!this.#common.undo.isOpen) return;
     const { database, swappedAt, table, size } = this;
-    const dataSize = this.#dataSize.copy();
+    const dataSize = new DataSize().copyFrom(this.#dataSize);
     const [parts, removals] = [this.#parts, this.#removals.slice()];
     const undo = (): void => {
       this.database = database;

@@ -1,6 +1,5 @@
 /** The undo step for one key: see `undo-log.ts`. */
 import type { Value } from '../types/value.ts';
-import type { DataSize } from './data-size.ts';
 import { type Entry, TimedEntry } from './entry.ts';
 import type { UndoStep } from './undo-log.ts';
 
@@ -37,10 +36,9 @@ export class SavedKey implements UndoStep {
   readonly usage: number;
   readonly times: Pick<TimedEntry, 'createdAt' | 'updatedAt'> | null;
   readonly size: number;
-  readonly dataSize: DataSize;
   readonly removal: number;
 
-  constructor(keyspace: Owner, key: string, entry: Entry | undefined, dataSize: DataSize, removal: number) {
+  constructor(keyspace: Owner, key: string, entry: Entry | undefined, removal: number) {
     const value = entry?.value;
     this.keyspace = keyspace;
     this.key = key;
@@ -53,7 +51,6 @@ export class SavedKey implements UndoStep {
     this.times =
       entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;
     this.size = keyspace.size;
-    this.dataSize = dataSize.copy();
     this.removal = removal;
   }
 

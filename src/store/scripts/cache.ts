@@ -29,8 +29,9 @@ export function useScript(
 ): void {
   if (context.format < FORMAT_OF.scriptEviction) return loadScript(context, sha, body);
   const { meta, evalScripts, databases, shard } = context.replicated;
-  const before = evalScripts.get(sha)?.stamp ?? -1;
-  if (stamp <= before || meta.get('scripts', sha) !== undefined) return;
+  const before = evalScripts.get(sha)?.stamp ?? -Infinity;
+  // No other script can lie between two consecutive stamps, so a repeated call changes no order.
+  if (stamp <= before + 1 || meta.get('scripts', sha) !== undefined) return;
   evalScripts.set(sha, { body, stamp }, databases.undo);
   if (Math.floor(stamp / RESEND_STAMPS) > Math.floor(before / RESEND_STAMPS))
     databases.undo.whenApplied(() => shard.recordChange('script', sha));

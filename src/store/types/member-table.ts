@@ -14,7 +14,7 @@ import { hashOf } from './name-hash.ts';
 import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
-import { type ElementCodec, PackedSequence } from './packed-sequence.ts';
+import { type ElementCodec, type KeyReader, PackedSequence } from './packed-sequence.ts';
 import { APPEND_STEPS, sortWithProgress } from '../base/steps.ts';
 
 /** An element. Immutable: to change an element, replace it by another one with the same name. */
@@ -37,16 +37,12 @@ function putPacked<E extends Named>(packed: PackedSequence<E>, element: E, isLar
   const index = packed.indexOf(element.name);
   const there = packed.at(index, element.name);
   if (there !== undefined) packed.replaceAt(index, element);
-  else packed.insertAt(isLarge ? rankByHash(packed, element) : packed.size, element);
+  else if (isLarge) packed.putBy(element, element.hash, hashAt, inOrder);
+  else packed.push(element);
   return there;
 }
 
-function rankByHash<E extends Named>(packed: PackedSequence<E>, element: E): number {
-  return packed.bisect((index) => {
-    const hash = packed.hashAt(index);
-    return hash === element.hash ? inOrder(packed.at(index) as E, element) > 0 : hash > element.hash;
-  });
-}
+const hashAt: KeyReader = (buffer, index) => buffer.hashAt(index);
 
 function treeOf<E extends Named>(ordered: readonly E[]): Tree<E> {
   const tree = new Tree<E>(inOrder, keyOf);

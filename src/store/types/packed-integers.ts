@@ -18,6 +18,12 @@ function widthOf(integer: Integer): number {
   return BIGINT_BYTES;
 }
 
+function readInteger(bytes: Buffer, at: number, width: number): Integer {
+  if (width !== BIGINT_BYTES) return bytes.readIntBE(at, width);
+  const integer = bytes.readBigInt64BE(at);
+  return Number.isSafeInteger(Number(integer)) ? Number(integer) : integer;
+}
+
 export const INTEGERS: ElementCodec<Integer> = {
   kind: PACKED_KIND.integers,
   overheadBytes: 1,
@@ -31,13 +37,13 @@ export const INTEGERS: ElementCodec<Integer> = {
     else encoded.writeIntBE(Number(integer), 0, width);
     return argumentAt(encoded, 0, width);
   },
-  read(_name, bytes, at, width) {
-    if (width !== BIGINT_BYTES) return bytes.readIntBE(at, width);
-    const integer = bytes.readBigInt64BE(at);
-    return Number.isSafeInteger(Number(integer)) ? Number(integer) : integer;
-  },
+  read: (_name, bytes, at, width) => readInteger(bytes, at, width),
   compare: (a, b) => (a < b ? -1 : a > b ? 1 : 0),
   keyOf: Number,
+  keyAt(buffer, index) {
+    const at = buffer.positionOf(index);
+    return Number(readInteger(buffer.bytes, at + 1, buffer.bytes[at] as number));
+  },
 };
 
 /**

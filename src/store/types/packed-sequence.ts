@@ -59,7 +59,11 @@ export interface ElementCodec<E> {
   /** For collections that are sorted: see the constructor of {@link Tree}. */
   readonly compare?: (a: E, b: E) => number;
   readonly keyOf?: (element: E) => number;
+  readonly keyAt?: KeyReader;
 }
+
+/** Returns the numeric sort key of a packed element. */
+export type KeyReader = (buffer: WorkingBuffer, index: number) => number;
 
 /** Elements by position or in order, packed or as objects. */
 export type Sequence<E> = PackedSequence<E> | Tree<E>;
@@ -210,25 +214,16 @@ export class PackedSequence<E> implements Owner {
     return this.#load().hashAt(index);
   }
 
-  /** Returns the first index for which `reached` is true. It must be true for all later ones, too. */
-  bisect(reached: (index: number) => boolean, firstProbe: number = this.#size - 1): number {
+  /** Like `Tree.countBefore`. `name`: what `reached` gets instead of each name, which saves decoding it. */
+  countBefore(reached: (element: E) => boolean, name?: string): number {
     let low = 0;
-    // By default it probes the last element first, because elements often arrive in order.
-    for (let high = this.#size, probe = firstProbe; low < high; probe = (low + high) >>> 1) {
-      if (reached(probe)) high = probe;
+    // Probes the first element first, because ranges often start there, and it needs no scan for its
+    // position.
+    for (let high = this.#size, probe = 0; low < high; probe = (low + high) >>> 1) {
+      if (reached(this.#read(probe, name))) high = probe;
       else low = probe + 1;
     }
     return low;
-  }
-
-  countBefore(reached: (element: E) => boolean): number {
-    return this.bisect((index) => reached(this.#read(index)), 0);
-  }
-
-  /** Like `countBefore`, for elements that are ordered by their values. `reached` gets empty names. */
-  countByValue(reached: (element: E) => boolean): number {
-    // Ranges often start at the first element, which needs no scan for its position.
-    return this.bisect((index) => reached(this.#read(index, '')), 0);
   }
 
   /** The position of an element that the sequence has. */
@@ -240,15 +235,23 @@ export class PackedSequence<E> implements Owner {
     return this.find(this.#codec.nameOf(probe));
   }
 
-  /** Inserts a new element in order. */
+  /** Inserts a new element in the order of the codec. */
   put(element: E): void {
-    const { compare, keyOf } = this.#codec as Required<ElementCodec<E>>;
-    const key = keyOf(element);
-    const isAfter = (index: number): boolean => {
-      const other = keyOf(this.#read(index, ''));
-      return other > key || (other === key && compare(this.#read(index), element) > 0);
-    };
-    this.insertAt(this.bisect(isAfter), element);
+    const { compare, keyOf, keyAt } = this.#codec as Required<ElementCodec<E>>;
+    this.putBy(element, keyOf(element), keyAt, compare);
+  }
+
+  /** Inserts a new element by its numeric `key`. Decodes only elements with the same key, for `compare`. */
+  putBy(element: E, key: number, keyAt: KeyReader, compare: (a: E, b: E) => number): void {
+    const buffer = this.#load();
+    let low = 0;
+    // Probes the last element first, because elements often arrive in order.
+    for (let high = this.#size, probe = high - 1; low < high; probe = (low + high) >>> 1) {
+      const other = keyAt(buffer, probe);
+      if (other > key || (other === key && compare(this.#read(probe), element) > 0)) high = probe;
+      else low = probe + 1;
+    }
+    this.insertAt(low, element);
   }
 
   delete(probe: E): E | undefined {

@@ -29,6 +29,7 @@ import { type Member, type Scored, ScoreTable } from './score-table.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { APPEND_STEPS, searchSteps, sortSteps, sortWithProgress } from '../base/steps.ts';
 import { scanPacked } from './member-table.ts';
+import { stringEnd } from './working-buffer.ts';
 
 /** Limits of a small set: number of members, and length of each. */
 export const SMALL_MEMBERS_MAX = 128;
@@ -96,6 +97,10 @@ function scoreBytes({ score }: Member): number {
   return score >= 0 && Object.is(score, score | 0) ? (39 - Math.clz32(score | 1)) >>> 3 : DOUBLE_BYTES;
 }
 
+function readScore(bytes: Buffer, at: number, length: number): number {
+  return length === DOUBLE_BYTES ? bytes.readDoubleLE(at) : bytes.readUIntLE(at, length);
+}
+
 const CODEC: ElementCodec<Scored> = {
   kind: PACKED_KIND.zset,
   overheadBytes: 2 + DOUBLE_BYTES,
@@ -108,12 +113,14 @@ const CODEC: ElementCodec<Scored> = {
     },
   },
   nameOf: ({ name }) => name,
-  read(name, bytes, at, length) {
-    const score = length === DOUBLE_BYTES ? bytes.readDoubleLE(at) : bytes.readUIntLE(at, length);
-    return { name, score, row: NO_ROW };
-  },
+  read: (name, bytes, at, length) => ({ name, score: readScore(bytes, at, length), row: NO_ROW }),
   compare: inOrder,
   keyOf: ({ score }) => score,
+  keyAt(buffer, index) {
+    const { bytes } = buffer;
+    const at = stringEnd(bytes, buffer.positionOf(index));
+    return readScore(bytes, at + 1, bytes[at] as number);
+  },
 };
 
 export class SortedSet implements Collection {
@@ -288,7 +295,7 @@ export class SortedSet implements Collection {
 
   #countBelow(bound: number, orEqual: boolean): number {
     if (this.#order instanceof ScoreTable) return this.#order.countBelow(bound, orEqual);
-    return this.#order.countByValue(({ score }) => (orEqual ? score > bound : score >= bound));
+    return this.#order.countBefore(({ score }) => (orEqual ? score > bound : score >= bound), '');
   }
 
   /**

@@ -54,7 +54,7 @@ export function writeLength(bytes: Buffer, from: number, length: number): number
 }
 
 /** Returns the position after the name or value whose length is at `at`. */
-function stringEnd(bytes: Buffer, at: number): number {
+export function stringEnd(bytes: Buffer, at: number): number {
   const first = bytes[at] as number;
   if (first < MORE) return at + 1 + first;
   const length = lengthAt(bytes, at);
