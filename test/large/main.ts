@@ -2,7 +2,7 @@
  * Operates three nodes with much data: see `operations.ts`. With `--against`, it only compares the restart of
  * a single node with that of another build. Sizes are in MiB; `--size` counts keys, fields and values.
  *
- *   npm run soak -- large [--size 1536] [--memory <4 × size + 512>] [--dist <another build>]
+ *   npm run soak -- large [--size 1536] [--memory <2 × size + 512>] [--dist <another build>]
  *   npm run soak -- large --against <another build> [--size 1536] [--memory <7 × size + 512>]
  */
 import { resolve } from 'node:path';
@@ -37,7 +37,7 @@ async function withCluster<Result>(
 
 await soak({ size: 1536, memory: 0, dist: '', against: '' }, async ({ size, memory, dist, against }) => {
   // Older builds need more memory for the same data.
-  const memoryMib = memory || (against === '' ? 4 : 7) * size + 512;
+  const memoryMib = memory || (against === '' ? 2 : 7) * size + 512;
   console.log(`${size} MiB of data, --memory ${memoryMib}mb`);
   if (against === '') {
     await withCluster(3, memoryMib, dist, (cluster) => new Operations(cluster, size, memoryMib).run());

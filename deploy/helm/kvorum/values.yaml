@@ -21,7 +21,7 @@ memory: 1Gi
 cpu: 250m
 # Kubernetes does not let you change these in an existing StatefulSet.
 storage:
-  # At least twice the memory plus 1Gi.
+  # At least three times the memory plus 1Gi.
   size: 10Gi
   # Default: the default storage class.
   className: ''
