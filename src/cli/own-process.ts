@@ -12,7 +12,7 @@ import { nodeFlag } from '../memory/node-flags.ts';
 import { allocatorVariables, defaultMemory, heapFlags } from '../memory/process-memory.ts';
 import { CommandError } from '../common/command-error.ts';
 import { signalsHandled } from './process-one.ts';
-import { headroomFor } from '../memory/headroom.ts';
+import { HEADROOM_BYTES, headroomFlags, OLD_SPACE_FLAG } from '../memory/headroom.ts';
 
 const NO_DEBUGGER = '--disable-sigusr1';
 /** Growing the young generation from V8's default takes 8 % of the CPU time of a start. */
@@ -22,8 +22,7 @@ const INITIAL_SEMI_SPACE = '--min-semi-space-size=4';
  * ones in the old generation, which then fills with 60 MB of garbage.
  */
 const NO_PRETENURING = '--no-allocation-site-pretenuring';
-const OLD_SPACE = '--max-old-space-size';
-const HEAP_FLAGS = ['--max-old-space-size-percentage', '--max-heap-size', OLD_SPACE];
+const HEAP_FLAGS = ['--max-old-space-size-percentage', '--max-heap-size', OLD_SPACE_FLAG];
 
 /** Returns the flag that has set Node's heap size, if any. */
 export function heapFlagGiven(): string | undefined {
@@ -49,11 +48,21 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   const bytes = memory ?? defaultMemory(getHeapStatistics().heap_size_limit);
   const heap = heapFlags(bytes);
   const given = heapFlagGiven();
-  if (given === undefined) flags.push(...heap, INITIAL_SEMI_SPACE);
+  if (given === undefined) flags.push(heap[1], INITIAL_SEMI_SPACE);
   else if (memory !== null && !process.execArgv.includes(heap[0]))
     throw new CommandError(
       `--memory: Node was started with ${given}, which also sets the heap size; specify only one of them`,
     );
+  const heapMib = Number(given === undefined ? heap[0].split('=')[1] : nodeFlag(given));
+  // A node that has all other flags also works without headroom.
+  const isReplaceable = process.execve !== undefined && !process.channel;
+  if (
+    HEADROOM_BYTES === 0 &&
+    (given ?? OLD_SPACE_FLAG) === OLD_SPACE_FLAG &&
+    heapMib > 0 &&
+    (isReplaceable || flags.length > 0)
+  )
+    flags.push(...headroomFlags(heapMib));
   const [, script] = process.argv;
   if (flags.length === 0 || script === undefined) return null;
   // This flag alone does not justify replacing the process.
@@ -67,14 +76,10 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   // `execve` skips the normal exit, during which Node writes the cache.
   flushCompileCache();
   await signalsHandled();
-  const heapMib = Number(given === undefined ? heap[0].split('=')[1] : nodeFlag(given));
-  const headroom = (given ?? OLD_SPACE) === OLD_SPACE && heapMib > 0 ? headroomFor(heapMib) : null;
-  if (headroom !== null) flags.push(headroom.flag);
   try {
     return process.execve(execPath, [execPath, ...execArgv, ...flags, ...argv.slice(1)], {
       ...allocatorVariables(bytes),
       ...process.env,
-      ...headroom?.env,
     });
   } catch (error) {
     return `the process can't be replaced (${String(error)}): ${remedy}`;

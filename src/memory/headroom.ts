@@ -6,22 +6,22 @@
  *
  * V8 also derives from its limit when to collect, so `pacing.ts` does that for the planned heap.
  */
+import { nodeFlag } from './node-flags.ts';
 
 const MIB: number = 2 ** 20;
 const LIMIT_FACTOR = 2;
-/** Tells the node's process the size of the planned heap in MiB. It is not a setting. */
-const VARIABLE = 'INTERNAL_KVORUM_HEAP_MIB';
+export const OLD_SPACE_FLAG = '--max-old-space-size';
 
-/** Returns the flag, which must follow all others, and the environment for a planned heap of this size. */
-export function headroomFor(heapMib: number): {
-  readonly flag: string;
-  readonly env: Record<string, string>;
-} {
-  return { flag: `--max-old-space-size=${LIMIT_FACTOR * heapMib}`, env: { [VARIABLE]: `${heapMib}` } };
+/**
+ * Returns the flags for a planned heap of this size. V8 uses the second one, and the node reads the first.
+ */
+export function headroomFlags(heapMib: number): string[] {
+  return [`${OLD_SPACE_FLAG}=${heapMib}`, `${OLD_SPACE_FLAG}=${LIMIT_FACTOR * heapMib}`];
 }
 
-const plannedMib = Number(process.env[VARIABLE]);
+const plannedMib = Number(nodeFlag(OLD_SPACE_FLAG)) / LIMIT_FACTOR;
 
 /** The part of V8's limit above the planned heap. 0 in the library, whose application sets that limit. */
-export const HEADROOM_BYTES: number =
-  process.execArgv.at(-1) === headroomFor(plannedMib).flag ? (LIMIT_FACTOR - 1) * plannedMib * MIB : 0;
+export const HEADROOM_BYTES: number = process.execArgv.join(' ').includes(headroomFlags(plannedMib).join(' '))
+  ? (LIMIT_FACTOR - 1) * plannedMib * MIB
+  : 0;

@@ -214,7 +214,7 @@ function fullNodeWithHeadroom() {
   Object.assign(heap, { headroom: 1000 * MIB, spare: 100 * MIB, started: 0 });
   onTestFinished(() => void Object.assign(heap, { headroom: 0, unused: 0 }));
   const capacity = new HeapCapacity();
-  capacity.membersHaveHeadroom = () => true;
+  capacity.membersHaveHeadroom = true;
   const limitAfter = (aliveMib: number): number => {
     Object.assign(heap, { count: heap.count + 1, aliveBytes: aliveMib * MIB, used: aliveMib * MIB });
     return Math.round(capacity.limit(670 * MIB) / MIB);
@@ -249,4 +249,12 @@ test('the index for listings lowers the limit only by what packed keys have not 
   capacity.packed = () => ({ counted, allocated: used, used, onAllNodes: counted, extraOnOlderNodes: 0 });
   capacity.keyIndex = () => heap.aliveBytes - 30 * MIB;
   expect([30, 230, 430].map(limitAfter)).toEqual([896, 896, 806]);
+});
+
+test('large hashes lower the limit as they are stored, not at the next collection', () => {
+  const { capacity, limitAfter } = fullNodeWithHeadroom();
+  limitAfter(700);
+  capacity.uncounted = () => 200 * MIB;
+  capacity.refresh(670 * MIB);
+  expect([capacity.limit(670 * MIB) / MIB, limitAfter(900)]).toEqual([480, 480]);
 });

@@ -130,13 +130,15 @@ export function pageLimit(heap: number): number {
 }
 
 export class HeapCapacity {
-  /** Returns whether all members run a release that gives V8 headroom. */
-  membersHaveHeadroom: () => boolean = () => false;
+  /** Whether V8 has headroom on all other members. */
+  membersHaveHeadroom = false;
   /**
    * Returns the memory of the sorted index of names. Packed keys count more than they occupy, which pays for
    * it.
    */
   keyIndex: () => number = () => 0;
+  /** Returns how much more heap than they count as large hashes and sets take, by the store's estimate. */
+  uncounted: () => number = () => 0;
   /** Returns whether a snapshot, a digest or a backup may be keeping old values alive. */
   holdsOldValues: () => boolean = () => false;
   /** Returns an upper bound of the bytes of data that share memory with a copy of the same value. */
@@ -159,6 +161,7 @@ export class HeapCapacity {
   #collection = -1;
   #countedThen = 0;
   #packedThen = 0;
+  #uncountedThen = 0;
   /** The largest size of the data, as the store counts it, since the server's last blocking collection. */
   #countedPeak = 0;
   /**
@@ -326,6 +329,7 @@ export class HeapCapacity {
       this.#outside = Math.max(this.#outside, counted - packed.counted - aliveBytes);
       this.#countedThen = counted;
       this.#packedThen = packed.counted;
+      this.#uncountedThen = this.uncounted();
       this.#paidIndex = Math.max(0, Math.min(this.keyIndex(), packed.counted - packed.allocated));
       // Cap the off-heap estimate by the size of the data. Otherwise deleted data would still count for as
       // long as I/O buffers keep the measurement high.
@@ -337,7 +341,7 @@ export class HeapCapacity {
     // are never promoted.
     const allPages = pages + Math.min(young, this.#grown(counted - packed.counted)) * PAGES_PER_BYTE;
     const beyond = packedBeyondHeap(packed.onAllNodes, this.#smallest);
-    const hasHeadroom = HEADROOM_BYTES > 0 && this.membersHaveHeadroom();
+    const hasHeadroom = HEADROOM_BYTES > 0 && this.membersHaveHeadroom;
     const inHeadroom = hasHeadroom
       ? Math.min(spareBytes(), pageLimit(this.#heap) * PAGES_MAX - allPages)
       : -Infinity;
@@ -354,12 +358,17 @@ export class HeapCapacity {
       this.#smallest +
       beyond +
       (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
-    const measured = hasHeadroom ? byCount + this.#correctionFor(estimate - byCount) : estimate;
+    const measured = hasHeadroom
+      ? byCount + this.#correctionFor(estimate + this.#uncountedThen - byCount) - this.uncounted()
+      : estimate;
     const limit = Math.max(measured - this.copied(), Math.min(measured, byCount)) - packed.extraOnOlderNodes;
     this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
     const isMeasured = Math.abs(counted - this.#countedThen) < this.reserve * REMEASURE_SHARE;
     this.#needsCollection = !hasHeadroom || left <= 0 || this.#correction < 0 || !isMeasured;
-    this.#remeasureAt = Math.min(this.#limit, counted + Math.max(0, left) * REMEASURE_SHARE);
+    this.#remeasureAt = Math.min(
+      this.#limit,
+      counted + Math.max(0, Math.min(left, hasHeadroom ? this.reserve : left)) * REMEASURE_SHARE,
+    );
     // The limit falls when packed keys are deleted.
     this.#remeasureBelow = beyond === 0 ? 0 : counted - this.reserve * REMEASURE_SHARE;
     this.#packedBeyond = beyond;

@@ -97,6 +97,7 @@ import type { History } from './watch/history.ts';
 import { allocating, limitGarbage } from '../memory/garbage.ts';
 import { meter } from '../store/base/meter.ts';
 import { type HostPort, httpUrlOf } from './addresses.ts';
+import { HEADROOM_BYTES } from '../memory/headroom.ts';
 
 /** The one replicated log of this release. */
 const GROUP = asGroupId('main');
@@ -197,6 +198,7 @@ class Server {
   #transport: Transport | null = null;
   #wal: Wal | null = null;
   #notes: Notes | null = null;
+  #hadWatchers = false;
   #history: History | null = null;
   #driver: Driver | null = null;
   #forwarder: Forwarder | null = null;
@@ -270,8 +272,8 @@ class Server {
     };
     this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
     this.#heap.packed = () => store.databases.packed;
-    this.#heap.membersHaveHeadroom = () => store.format >= FORMAT_OF.heapHeadroom;
     this.#heap.holdsOldValues = () => store.databases.all.some(({ hasViews }) => hasViews);
+    this.#heap.uncounted = () => store.databases.all.reduce((sum, each) => sum + each.uncountedBytes, 0);
     this.#heap.copied = () => store.databases.copiedBytes;
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     if (this.#config.place === undefined) checkMembers(this.#config, recovered, this.#logger);
@@ -295,7 +297,8 @@ class Server {
     this.#history = api.attach(driver, store, wal.identity.clusterId);
     this.#history.onWatched = () => notes.noteWatcher();
     // Existing data without the note may have watchers, which need the changes that the log replays.
-    if (notes.isWatched ?? beginning === null) this.#history.grow();
+    this.#hadWatchers = notes.isWatched ?? beginning === null;
+    if (this.#hadWatchers) this.#history.grow();
     const forwarder = (this.#forwarder = this.#newForwarder(driver, transport));
     const router = (this.#router = new Router(driver, forwarder));
     this.#sender = new RpcTransport(this.#guard);
@@ -392,8 +395,8 @@ class Server {
   }
 
   async #prepareRestart(deadline: number): Promise<void> {
-    // The watchers of a single node can resume only from the changes that it replays.
-    if (this.#driver?.onlyVoter === true && this.#notes?.isWatched === true) return;
+    // After all nodes have restarted, watchers can resume only from the changes that they have replayed.
+    if (this.#hadWatchers || this.#notes?.isWatched === true) return;
     await this.#driver?.prepareRestart(deadline - systemClock.monotonic());
   }
 
@@ -415,6 +418,7 @@ class Server {
       settings: sharedSettings(this.#config),
       urls: this.#peerUrls,
       heapBytes: this.#heap.bytes,
+      hasHeadroom: HEADROOM_BYTES > 0 || undefined,
       heartbeatMs: LINK_HEARTBEAT_MS,
       electionBeats: (2 * ELECTION_HEARTBEATS * this.#config.heartbeatMs) / LINK_HEARTBEAT_MS,
       logger: this.#logger,

@@ -99,6 +99,13 @@ export class StoreState extends StateView {
   }
 
   /**
+   * Like `bytes`, as the newest format counts it. Unlike that, it does not fall when an upgrade is finalized.
+   */
+  get compactBytes(): number {
+    return this.databases.all.reduce((sum, { laterSavings }) => sum - laterSavings, this.bytes);
+  }
+
+  /**
    * The size of the keys that are outside of the heap, as the newest format counts it. Differs between nodes.
    */
   get packedBytes(): number {

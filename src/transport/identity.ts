@@ -44,6 +44,8 @@ export interface Capabilities {
   readonly logFormat: number;
   /** Maximum size of the live data in the node's heap, in bytes; undefined if the node does not report it. */
   readonly heapBytes?: number | undefined;
+  /** Whether V8 has headroom in the node's process: see `memory/headroom.ts`. */
+  readonly hasHeadroom?: true | undefined;
 }
 
 /** Facts that a peer reports about itself with every request and response. */
@@ -73,6 +75,8 @@ export interface IdentityOptions {
   readonly settings: string;
   /** See {@link PeerFacts}. */
   readonly heapBytes?: number | undefined;
+  /** Whether V8 has headroom in the node's process: see `memory/headroom.ts`. */
+  readonly hasHeadroom?: true | undefined;
 }
 
 /**
@@ -228,6 +232,7 @@ const SENTINEL_PORT = 'x-kvorum-sentinel-port';
 const LOG_FORMAT = 'x-kvorum-log-format';
 const SETTINGS = 'x-kvorum-settings';
 const HEAP = 'x-kvorum-heap';
+const HEADROOM = 'x-kvorum-headroom';
 /** Header that marks a rejection made by a node itself, before it processes the request. */
 export const REJECTION_HEADER = 'x-kvorum-refusal';
 
@@ -266,6 +271,7 @@ export class Identity {
       [LOG_FORMAT]: String(logFormat),
       [SETTINGS]: settings,
       ...(heapBytes === undefined ? {} : { [HEAP]: String(heapBytes) }),
+      ...(this.#options.hasHeadroom && { [HEADROOM]: '1' }),
     };
   }
 
@@ -347,6 +353,7 @@ function factsIn(headers: IncomingHttpHeaders): PeerFacts | null {
       logFormat: Number.isInteger(format) ? format : LOG_FORMAT_UNREPORTED,
       settings: String(headers[SETTINGS] ?? ''),
       heapBytes: Number.isSafeInteger(heap) ? heap : undefined,
+      hasHeadroom: headers[HEADROOM] === '1' || undefined,
     }
   );
 }

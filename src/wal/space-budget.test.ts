@@ -4,7 +4,7 @@ import { SpaceBudget } from './space-budget.ts';
 /** Segments have 100 bytes, each entry fills one, and the last snapshot has 1,000 bytes. */
 function setUp(free: number, dataBytes = 1000) {
   const disk = { free, covered: 0 };
-  const store = { bytes: dataBytes, appliedIndex: 0 };
+  const store = { compactBytes: dataBytes, appliedIndex: 0 };
   const budget = new SpaceBudget({
     wal: { segmentBytes: 100, freeBytes: async () => disk.free, compactableBytes: (to) => 100 * to },
     store,
@@ -43,9 +43,9 @@ test('data that is larger in memory needs only the space of its snapshot', async
 
 test('deleting data makes a snapshot due as soon as it fits', async () => {
   const { store, isDue } = setUp(300);
-  store.bytes = 300;
+  store.compactBytes = 300;
   expect(await isDue()).toBe(false);
-  store.bytes = 299;
+  store.compactBytes = 299;
   expect(await isDue()).toBe(true);
 });
 
@@ -74,7 +74,7 @@ test('a snapshot that ran out of space is retried only with a segment more', asy
 
 test('the snapshot of an emptied store does not compete with a new segment, and is retried', async () => {
   const { store, budget, isDue } = setUp(50);
-  store.bytes = 0;
+  store.compactBytes = 0;
   expect(await isDue()).toBe(true);
   const reservation = budget.beginSnapshot();
   expect(budget.throttles(1)).toBe(true);

@@ -23,7 +23,7 @@ export const THROTTLE_MS = 5;
 export interface SpaceBudgetOptions {
   readonly wal: Pick<Wal, 'freeBytes' | 'segmentBytes' | 'compactableBytes'>;
   /** The state machine, which holds the state of `snapshot` when the budget is created. */
-  readonly store: { readonly bytes: number; readonly appliedIndex: number };
+  readonly store: { readonly compactBytes: number; readonly appliedIndex: number };
   readonly snapshot: SavedSnapshot | null;
   /** Removes the log and the older snapshots that the last snapshot covers, whatever they are kept for. */
   readonly release: () => Promise<void>;
@@ -69,7 +69,7 @@ export class SpaceBudget {
   constructor(options: SpaceBudgetOptions) {
     this.#options = options;
     this.#last = options.snapshot ?? { index: 0, bytes: 0 };
-    this.#lastDataBytes = options.snapshot === null ? 0 : options.store.bytes;
+    this.#lastDataBytes = options.snapshot === null ? 0 : options.store.compactBytes;
     this.neededBytes = this.minimumBytes = DISK_LOW_SEGMENTS * options.wal.segmentBytes;
   }
 
@@ -106,8 +106,8 @@ export class SpaceBudget {
     if (this.#failed !== null && this.#reservation === null)
       this.#failed.freeBytes = Math.min(this.#failed.freeBytes, this.freeBytes);
     // New data may take as much space in a snapshot as in memory, even if the old data took less.
-    const added = Math.max(store.bytes - this.#lastDataBytes, this.#uncoveredBytes);
-    const largest = Math.max(this.likelyBytes, Math.min(store.bytes, this.#last.bytes + added));
+    const added = Math.max(store.compactBytes - this.#lastDataBytes, this.#uncoveredBytes);
+    const largest = Math.max(this.likelyBytes, Math.min(store.compactBytes, this.#last.bytes + added));
     this.neededBytes = Math.max(this.minimumBytes, largest + MARGIN_SEGMENTS * wal.segmentBytes);
   }
 
@@ -121,7 +121,7 @@ export class SpaceBudget {
 
   /** The size of a snapshot, if the data is of the same kind as in the last one. */
   get likelyBytes(): number {
-    const { bytes } = this.#options.store;
+    const bytes = this.#options.store.compactBytes;
     if (this.#lastDataBytes === 0) return bytes;
     const scaled = Math.ceil((bytes * this.#last.bytes) / this.#lastDataBytes);
     return Math.min(scaled, this.#last.bytes + Math.max(0, bytes - this.#lastDataBytes));

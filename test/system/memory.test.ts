@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { type Cluster, memoryOf, type NodeProcess } from '../integration/cluster.ts';
 import { exchange } from '../integration/tools.ts';
 import { emptyCluster, ioredisOf, startCluster } from '../support/resources.ts';
+import { memorySeenByNode } from '../../src/memory/process-memory.ts';
 
 const VALUE = 'x'.repeat(500_000);
 /** Two values of this size fill a V8 heap page and leave a third of it unused. */
@@ -172,6 +173,19 @@ test('a node whose heap pages are filled by scripts rejects further scripts, and
   expect(size).toBeGreaterThan(1800);
   await cluster.restart(node);
   expect(await withClient(await cluster.leader(), (redis) => redis.dbsize())).toBe(size);
+});
+
+test('a follower whose heap flag leaves V8 no headroom survives values that waste pages', async () => {
+  const cluster = emptyCluster(['--fsync', 'never']);
+  const [leader, follower] = await cluster.addPeers(2);
+  leader!.entry = [...leader!.entry, '--memory', '256mb', '--leader-priority', '9'];
+  const percentage = (100 * 168 * 2 ** 20) / memorySeenByNode();
+  follower!.env = { NODE_OPTIONS: `--max-old-space-size-percentage=${percentage} --max-semi-space-size=8` };
+  await cluster.launchAll();
+  await expect.poll(async () => (await cluster.leader()) === leader, { timeout: 60_000 }).toBe(true);
+  expect(await fill(cluster, 'key', 1400, WASTEFUL)).toBeLessThan(1130);
+  await cluster.restart(follower!);
+  await cluster.converged();
 });
 
 test('a cache stays full while the size of its values changes and snapshots are written', async () => {

@@ -17,6 +17,7 @@ import { ALIVE_MAX, packedWithinHeap } from '../../memory/heap-capacity.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { mayBeStale } from '../engine/gate.ts';
+import { HEADROOM_BYTES } from '../../memory/headroom.ts';
 
 /** Maximum number of concurrent copies for clients. A scheduled backup does not count. */
 export const COPIES_MAX = 2;
@@ -27,7 +28,7 @@ const COPY_MS_MAX = 6 * 3_600_000;
  * The fraction of the heap that retained values may always use. Without it, a full node could not be backed
  * up.
  */
-const HELD_SHARE_MIN = 0.05;
+const HELD_SHARE_MIN: number = HEADROOM_BYTES === 0 ? 0.05 : 0.1;
 /**
  * If live data exceeds this fraction of the heap, a copy that retains values is aborted, whatever their
  * estimated size.

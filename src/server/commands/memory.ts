@@ -153,7 +153,7 @@ function heap(): string {
   const { heap_size_limit, malloced_memory, external_memory } = getHeapStatistics();
   return [
     ...lines,
-    `limit ${heap_size_limit}, malloced ${malloced_memory}, external ${external_memory}`,
+    `limit ${heap_size_limit - HEADROOM_BYTES}, malloced ${malloced_memory}, external ${external_memory}`,
     '',
   ].join('\n');
 }

@@ -34,7 +34,7 @@ beforeEach(() => {
   };
   const log = { write: (line: string) => void lines.push((JSON.parse(line) as { msg: string }).msg) };
   space = new DiskSpace({
-    store: { bytes: 0, appliedIndex: 0 },
+    store: { compactBytes: 0, appliedIndex: 0 },
     node: { fetching: null, restoring: null } as DiskSpaceOptions['node'],
     snapshot: null,
     release: () => Promise.resolve(),

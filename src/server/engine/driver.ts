@@ -302,7 +302,7 @@ export class Driver implements Engine {
     this.#ticker.start();
     this.#timers = [
       clock.every(EXPIRE_EVERY_MS, () => {
-        this.members.checkHeap(this.store.bytes + this.pendingBytes);
+        this.members.checkHeap(this.store.bytes + this.pendingBytes, this.store.format);
         this.view.recordEntryAges();
         this.#requests.expire();
         this.#version.log();

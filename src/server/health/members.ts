@@ -8,6 +8,7 @@ import { type ClientAddress, clientAddressIn, type PeerFacts } from '../../trans
 import type { Transport } from '../../transport/transport.ts';
 import type { Notes } from './notes.ts';
 import { allocating } from '../../memory/garbage.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 
 /** Counts as allocated at each check of the heap, so that garbage is also found without any requests. */
 const BACKGROUND_BYTES: number = 2 ** 20;
@@ -104,13 +105,17 @@ export class Members {
 
   /**
    * Checks heap usage, because writes are not all that uses memory. The leader is limited by the smallest
-   * heap among the members. `dataBytes`: the data and the pending requests.
+   * heap among the members. `dataBytes`: the data and the pending requests. `format`: the cluster's version.
    */
-  checkHeap(dataBytes: number): void {
+  checkHeap(dataBytes: number, format: number): void {
     const { heap } = this.#options;
     if (heap === undefined) return;
     allocating(BACKGROUND_BYTES);
     heap.smallest = this.smallestHeap.bytes;
+    // A member that has not reported yet runs at least the release of the cluster's version.
+    heap.membersHaveHeadroom =
+      format >= FORMAT_OF.heapHeadroom &&
+      this.all.every(({ id }) => !this.#facts.has(id) || this.#facts.get(id)?.hasHeadroom);
     heap.refresh(dataBytes);
   }
 

@@ -11,6 +11,8 @@ export function countedBytes(format: number, bytes: number, saved: number, packe
 
 /** The size of a set of keys in every log format, so that an upgrade need not visit them. */
 export class DataSize {
+  /** The sum of `uncountedBytesOf`. */
+  uncounted = 0;
   #bytes = 0;
   #savedBySmall = 0;
   #savedByDocuments = 0;
@@ -37,6 +39,7 @@ export class DataSize {
   }
 
   copyFrom(other: DataSize): this {
+    this.uncounted = other.uncounted;
     this.#bytes = other.#bytes;
     this.#savedBySmall = other.#savedBySmall;
     this.#savedByDocuments = other.#savedByDocuments;

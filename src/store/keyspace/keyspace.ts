@@ -28,8 +28,9 @@ import {
   KEY_OVERHEAD_BYTES,
   packedSinceOf,
   savedBytesOf,
-  type Value,
   typeOf,
+  uncountedBytesOf,
+  type Value,
 } from '../types/value.ts';
 import { keySteps } from '../base/steps.ts';
 
@@ -117,6 +118,16 @@ export class Keyspace {
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
     return this.#dataSize.inFormat(this.#common.format);
+  }
+
+  /** How much less than `bytes` the keys count as in the newest format. */
+  get laterSavings(): number {
+    return this.bytes - this.#dataSize.inFormat(FORMAT_MAX);
+  }
+
+  /** See `Collection.uncountedBytes`. */
+  get uncountedBytes(): number {
+    return this.#dataSize.uncounted;
   }
 
   /** Records stream data that members of older releases keep on their heaps: see `Databases.copiedBytes`. */
@@ -616,6 +627,7 @@ export class Keyspace {
   }
 
   #countKey(key: string, value: Value): void {
+    if (typeof value !== 'string') this.#dataSize.uncounted += uncountedBytesOf(value);
     const saved = savedBytesOf(value);
     this.#count(bytesOf(key, value), saved, saved === 0 ? 0 : packedSinceOf(value));
   }
@@ -645,6 +657,7 @@ export class Keyspace {
     const at = this.#changing.length === 0 ? -1 : this.#changingAt(entry);
     // A collection that is being changed was already subtracted when the change started.
     if (at !== -1) return void this.#changing.splice(at, 1);
+    if (!isPacked(entry)) this.#dataSize.uncounted -= uncountedBytesOf(entry.value);
     const saved = entry.savedBytes;
     this.#count(0 - entry.bytes, 0 - saved, saved === 0 ? 0 : entry.packedSince);
   }

@@ -1,19 +1,6 @@
 import { FORMAT_OF } from '../entry-format.ts';
-import { PACKED_KIND } from '../types/collection.ts';
+import { uncountedAsObjects } from '../types/collection.ts';
 import { DataSize } from './data-size.ts';
-
-/**
- * How much more heap than it counts as a collection takes as objects: once, and for each element. Measured
- * as the growth of the heap, with 3 to 300 elements.
- */
-const EXTRA_BYTES = 550;
-const EXTRA_ELEMENT_BYTES: Readonly<Record<number, number>> = {
-  [PACKED_KIND.list]: -29,
-  [PACKED_KIND.hash]: 43,
-  [PACKED_KIND.set]: 16,
-  [PACKED_KIND.integers]: 10,
-  [PACKED_KIND.zset]: -29,
-};
 
 /**
  * The sizes of the keys in cells. Until an upgrade is finalized, other members may store some of them as
@@ -39,7 +26,7 @@ export class PackedTotals {
     if (packedSince === FORMAT_OF.packedDocuments) this.#documentBytes += sign * bytes;
     if (packedSince !== FORMAT_OF.packingByTotalSize) return;
     this.#largerBytes += sign * bytes;
-    this.#extraBytes += sign * (EXTRA_BYTES + elements * (EXTRA_ELEMENT_BYTES[kind] ?? 0));
+    this.#extraBytes += sign * uncountedAsObjects(kind, elements);
   }
 
   /** Returns the part of the size that every member of a cluster at this version packs. */

@@ -46,6 +46,11 @@ export interface Collection {
    * The first log format in which every member packs such a collection. By default `FORMAT_OF.packedSizes`.
    */
   readonly packedSince?: number;
+  /**
+   * Estimated heap that the collection takes beyond `bytes`, which is fixed by the log format. Differs
+   * between nodes.
+   */
+  readonly uncountedBytes?: number;
   /** Upper bound of the part of `bytes` that is not allocated until it is written. Differs between nodes. */
   readonly unwrittenBytes?: number;
   /** Expiry times of the collection's parts (hash fields). Null if no part has one. */
@@ -118,3 +123,21 @@ export interface CollectionClass<C extends Collection> {
 export const ELEMENT_OVERHEAD_BYTES = 64;
 /** Memory of an empty collection. */
 export const COLLECTION_OVERHEAD_BYTES = 256;
+
+/**
+ * How much more heap than it counts as a collection takes as objects: once, and for each element. Measured
+ * as the growth of the heap, with 3 to 300 elements.
+ */
+const EXTRA_BYTES = 550;
+const EXTRA_ELEMENT_BYTES: Readonly<Record<number, number>> = {
+  [PACKED_KIND.list]: -29,
+  [PACKED_KIND.hash]: 43,
+  [PACKED_KIND.set]: 16,
+  [PACKED_KIND.integers]: 10,
+  [PACKED_KIND.zset]: -29,
+};
+
+/** See `Collection.uncountedBytes`. `kind`: one of {@link PACKED_KIND}. */
+export function uncountedAsObjects(kind: number, elements: number): number {
+  return EXTRA_BYTES + elements * (EXTRA_ELEMENT_BYTES[kind] ?? 0);
+}

@@ -14,6 +14,7 @@ import {
   type Expiring,
   PACKED_KIND,
   type PackedValue,
+  uncountedAsObjects,
 } from './collection.ts';
 import { MemberTable, type Named } from './member-table.ts';
 import { hashOf } from './name-hash.ts';
@@ -114,6 +115,10 @@ export class Hash implements Collection, Expiring {
   get savedBytes(): number {
     if (this.expiring !== null) return 0;
     return savedByPacking(CODEC, this.#table.size, this.#characters, this.bytes);
+  }
+
+  get uncountedBytes(): number {
+    return this.#table.packed === null ? uncountedAsObjects(PACKED_KIND.hash, this.#table.size) : 0;
   }
 
   get packedSince(): number {

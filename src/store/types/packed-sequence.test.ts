@@ -218,6 +218,10 @@ test.each([
       }
     }
     for (const store of stores) expect(store.digest()).toBe(objects.digest());
+    for (const keyspace of server.databases.all) {
+      for (const type of 'hlsiz') for (const number of range(3)) keyspace.delete(type + number);
+      expect([keyspace.bytes, keyspace.uncountedBytes, keyspace.laterSavings]).toEqual([0, 0, 0]);
+    }
     expect(Math.min(...Object.values(seen))).toBeGreaterThan(20);
   },
 );
@@ -265,7 +269,7 @@ test.each([
     const { store } = harness;
     const sizes = () => [store.bytes, restored(snapshotOf(store)).bytes, store.databases.packed.onAllNodes];
     harness.run(name!, 'key', ...args);
-    expect([...sizes(), store.packedBytes]).toEqual([before, before, 0, after]);
+    expect([...sizes(), store.packedBytes, store.compactBytes]).toEqual([before, before, 0, after, after]);
     store.beginEntry(2, harness.now, FORMAT_OF.packingByTotalSize);
     store.endEntry();
     expect([...sizes(), store.databases.packed.extraOnOlderNodes]).toEqual([after, after, after, 0]);

@@ -10,6 +10,7 @@ import {
   ELEMENT_OVERHEAD_BYTES,
   PACKED_KIND,
   type PackedValue,
+  uncountedAsObjects,
 } from './collection.ts';
 import { type Integer, integerText, parseInteger } from '../base/integer.ts';
 import { MemberTable, type Named } from './member-table.ts';
@@ -102,6 +103,12 @@ export class MemberSet implements Collection {
     if (this.#integers !== null && this.size > FORMAT_8_LIMITS.elements)
       return Math.max(0, this.bytes - packedIntegerBytes(this.#integers));
     return savedByPacking(NAMES, this.size, this.#characters, this.bytes);
+  }
+
+  get uncountedBytes(): number {
+    return this.#table.packed === null && this.#integers === null
+      ? uncountedAsObjects(PACKED_KIND.set, this.size)
+      : 0;
   }
 
   get packedSince(): number {

@@ -68,6 +68,11 @@ export function savedBytesOf(value: string | Collection): number {
   return typeof value === 'string' ? 0 : (value.savedBytes ?? 0);
 }
 
+/** See `Collection.uncountedBytes`. */
+export function uncountedBytesOf(value: string | Collection): number {
+  return typeof value === 'string' ? 0 : (value.uncountedBytes ?? 0);
+}
+
 /** See `Collection.packedSince`. */
 export function packedSinceOf(value: string | Collection): number {
   return (typeof value === 'string' ? undefined : value.packedSince) ?? FORMAT_OF.packedSizes;
