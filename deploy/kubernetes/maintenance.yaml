@@ -26,6 +26,9 @@ spec:
         allowPrivilegeEscalation: false
         capabilities: { drop: [ALL] }
       command: [sleep, '86400']
+      resources:
+        requests: { cpu: 250m, memory: 1Gi }
+        limits: { memory: 1Gi }
       volumeMounts:
         - { name: data, mountPath: /data }
   volumes:

@@ -138,7 +138,7 @@ spec:
             # The Service stops sending new clients meanwhile. SIGTERM follows, on which a leader transfers leadership.
             preStop:
               exec: { command: [sleep, '5'] }
-          # About half of the memory is for data. No CPU limit: a throttled leader misses heartbeats.
+          # About half of the memory is for data. Avoid a CPU limit: a throttled leader misses heartbeats.
           resources:
             requests: { cpu: 250m, memory: 1Gi }
             limits: { memory: 1Gi }

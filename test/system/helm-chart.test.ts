@@ -1,5 +1,5 @@
 /** What the Helm chart renders, and its pods and its Job as processes. */
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import type { ShardsStatus } from '../../src/server/shards/admin/status-types.ts';
@@ -58,9 +58,55 @@ describe.runIf(hasHelm)('the chart', () => {
       /has no password "other"/,
     ],
     [{ fullnameOverride: 'shop.eu' }, /"shop.eu" is not a valid prefix/],
+    [{ podLabels: { 'app.kubernetes.io/name': 'shop' } }, /select pods by this label/],
+    [{ service: { sourceRanges: ['10.0.0.0/8'] } }, /only a load balancer/],
     [{ maintenance: 'kvorum-3' }, /no pod kvorum-3/],
   ])('rejects %j', async (values, message) => {
     await expect(render(values)).rejects.toThrow(message);
+  });
+
+  test.each([
+    [['cache'], ['shop-kvorum']],
+    [['cache', 'queue'], ['shop-kvorum', 'shop-kvorum-cache']],
+  ])('under the aliases %j, has the names %j', async (aliases, names) => {
+    const chart = folder();
+    cpSync('deploy/helm/kvorum', join(chart, 'charts/kvorum'), { recursive: true });
+    const dependencies = aliases.map((alias) => ({ name: 'kvorum', version: '*', alias }));
+    writeFileSync(join(chart, 'Chart.yaml'), JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }));
+    const sets = resourcesIn((await run('helm', ['template', 'shop', chart])).stdout).filter(({ kind }) => kind === 'StatefulSet');
+    expect(sets.map(({ metadata }) => metadata.name).toSorted()).toEqual(names);
+  });
+
+  test('gives every pod the labels, the account and the limits that a namespace may demand', async () => {
+    const values = { podLabels: { team: 7 }, serviceAccountName: 'db', cpuLimit: 2, openshift: true, settings: null };
+    const pod = {
+      metadata: { labels: { team: '7' } },
+      spec: {
+        serviceAccountName: 'db',
+        securityContext: expect.not.objectContaining({ runAsUser: 1000 }),
+        containers: [{ resources: { limits: { cpu: 2, memory: expect.any(String) } } }],
+      },
+    };
+    expect(await rendered('StatefulSet', values)).toMatchObject([{ spec: { template: pod } }]);
+    expect(await rendered('Job', { ...values, shards: 2 })).toMatchObject([{ spec: { template: pod } }]);
+    expect(await rendered('Pod', { ...values, maintenance: 'kvorum-0' })).toMatchObject([pod]);
+  });
+
+  test("can keep others from the nodes' own port", async () => {
+    const service = { type: 'LoadBalancer', http: false, sourceRanges: ['10.0.0.0/8'] };
+    expect((await rendered('Service', { service }))[0]).toMatchObject({
+      spec: { ports: [{ port: 6380 }], loadBalancerSourceRanges: service.sourceRanges },
+    });
+    expect(await rendered('NetworkPolicy', { networkPolicy: { enabled: true } })).toMatchObject([
+      { spec: { ingress: [{ from: [{}, {}] }, { from: [{ podSelector: {} }], ports: [{ port: 6380 }, { port: 26379 }] }] } },
+    ]);
+  });
+
+  test('labels scraped pods as the alerts expect', async () => {
+    const relabelings = [{ targetLabel: 'job', replacement: 'kvorum' }, { targetLabel: 'cluster' }];
+    expect(await rendered('PodMonitor', { podMonitor: { enabled: true, endpoint: { interval: '5s' } } })).toMatchObject([
+      { spec: { podMetricsEndpoints: [{ port: 'http', interval: '5s', relabelings }] } },
+    ]);
   });
 
   test('passes values on unchanged', async () => {

@@ -19,6 +19,8 @@ shards: 1
 # For each node. About half of the memory is for data.
 memory: 1Gi
 cpu: 250m
+# Set it only if a quota demands it: a throttled leader misses heartbeats.
+cpuLimit: ''
 # Kubernetes does not let you change these in an existing StatefulSet.
 storage:
   # At least three times the memory plus 1Gi.
@@ -76,7 +78,30 @@ settings: {}
 service:
   type: ClusterIP
   annotations: {}
+  # Whether they include the port of the HTTP API and the console, which the nodes also use among themselves.
+  http: true
+  # The networks that a LoadBalancer admits, such as [10.0.0.0/8]. Default: all.
+  sourceRanges: []
 
+# Admits only the chart's own pods, and the sources in these lists, which have the format of an ingress rule's "from".
+networkPolicy:
+  enabled: false
+  redisFrom: [{ podSelector: {} }]
+  # Include Prometheus.
+  httpFrom: []
+
+# For the Prometheus Operator.
+podMonitor:
+  enabled: false
+  labels: {}
+  # Further fields of the endpoint. With TLS, it needs tlsConfig and basicAuth.
+  endpoint: {}
+
+# An existing service account.
+serviceAccountName: ''
+# Leave the user and group ids to OpenShift, which assigns them by namespace.
+openshift: false
+podLabels: {}
 podAnnotations: {}
 podSecurityContext:
   runAsNonRoot: true

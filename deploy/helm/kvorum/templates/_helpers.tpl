@@ -1,7 +1,27 @@
-{{/* The prefix of all names, and the name of the first shard's StatefulSet. */}}
+{{/*
+The prefix of all names, and the name of the first shard's StatefulSet. An alias does not change it, because a new name
+would start on empty volumes. Only if a release has the chart more than once, all copies but one append their alias.
+.Release is the one object that the copies share.
+*/}}
 {{- define "kvorum.name" -}}
+{{- $key := print "kvorumNameOf" .Template.BasePath -}}
+{{- if not (or .Values.fullnameOverride (hasKey .Release $key)) -}}
 {{- $release := .Release.Name -}}
-{{- .Values.fullnameOverride | default (ternary $release (print $release "-kvorum") (contains "kvorum" $release)) -}}
+{{- $plain := ternary $release (print $release "-kvorum") (contains "kvorum" $release) -}}
+{{- $own := printf "%s-%s" $plain (.Chart.Name | lower | replace "_" "-") -}}
+{{- $isTaken := false -}}
+{{- if not .Chart.IsRoot -}}
+{{- $existing := lookup "apps/v1" "StatefulSet" .Release.Namespace $plain -}}
+{{- $owner := dig "metadata" "annotations" "kvorum/alias" "" $existing -}}
+{{- if and $existing (not $owner) .Release.kvorumHasPlainName -}}
+{{- fail (printf "several copies of the chart could own the StatefulSet %s; set fullnameOverride in each, to %s in the one that has the data" $plain $plain) -}}
+{{- end -}}
+{{- $isTaken = or .Release.kvorumHasPlainName (and $owner (ne $owner .Chart.Name)) (lookup "apps/v1" "StatefulSet" .Release.Namespace $own) -}}
+{{- end -}}
+{{- if not $isTaken }}{{ $_ := set .Release "kvorumHasPlainName" true }}{{ end -}}
+{{- $_ := set .Release $key (ternary $plain $own (empty $isTaken)) -}}
+{{- end -}}
+{{- .Values.fullnameOverride | default (get .Release $key) -}}
 {{- end }}
 
 {{/* The names of the shards after the first, separated by spaces. */}}
@@ -25,13 +45,9 @@
 {{- end }}
 {{- end }}
 
-{{- define "kvorum.clientPorts" -}}
+{{- define "kvorum.ports" -}}
 - { name: redis, port: 6380 }
 - { name: http, port: 7380 }
-{{- end }}
-
-{{- define "kvorum.ports" -}}
-{{ include "kvorum.clientPorts" . }}
 {{- if .Values.sentinel.enabled }}
 - { name: sentinel, port: 26379 }
 {{- end }}
@@ -52,14 +68,26 @@ spec:
   type: {{ .root.Values.service.type }}
   {{- end }}
   selector: { {{ .label }} }
-  ports: {{- include "kvorum.clientPorts" .root | nindent 4 }}
+  {{- with .root.Values.service.sourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  ports:
+    - { name: redis, port: 6380 }
+    {{- if ne (toString .root.Values.service.http) "false" }}
+    - { name: http, port: 7380 }
+    {{- end }}
 {{- end }}
 
 {{/* What the nodes, the Job and the maintenance pod have in common. */}}
 {{- define "kvorum.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- $security := .Values.podSecurityContext | default dict }}
+{{- if .Values.openshift }}{{ $security = omit $security "runAsUser" "runAsGroup" "fsGroup" }}{{ end }}
+securityContext: {{- toYaml $security | nindent 2 }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -74,6 +102,21 @@ nodeSelector: {{- include "kvorum.texts" . | trim | nindent 2 }}
 {{ toYaml (dict $field $value) }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The further labels of all pods, each after a comma. */}}
+{{- define "kvorum.podLabels" -}}
+{{- range $key, $value := .Values.podLabels }}, {{ quote $key }}: {{ include "kvorum.text" $value }}{{ end -}}
+{{- end }}
+
+{{- define "kvorum.cpuLimit" -}}
+{{- with .Values.cpuLimit }}cpu: {{ . }}, {{ end -}}
+{{- end }}
+
+{{/* For the nodes and the maintenance pod, which load the same data. */}}
+{{- define "kvorum.resources" -}}
+requests: { cpu: {{ .Values.cpu }}, memory: {{ .Values.memory }} }
+limits: { {{ include "kvorum.cpuLimit" . }}memory: {{ .Values.memory }} }
 {{- end }}
 
 {{- define "kvorum.container" -}}

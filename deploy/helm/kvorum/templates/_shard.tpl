@@ -37,6 +37,9 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $set }}
+  {{- if not $root.Chart.IsRoot }}
+  annotations: { kvorum/alias: {{ quote $root.Chart.Name }} }
+  {{- end }}
   {{- if $isMain }}
   labels: { {{ $label }} }
   {{- else }}
@@ -57,7 +60,7 @@ spec:
     matchLabels: { {{ $label }} }
   template:
     metadata:
-      labels: { {{ $label }}, app.kubernetes.io/part-of: {{ $name }} }
+      labels: { {{ $label }}, app.kubernetes.io/part-of: {{ $name }}{{ include "kvorum.podLabels" $root }} }
       {{- $annotations := deepCopy ($values.podAnnotations | default dict) }}
       {{- if $values.secrets.password }}
       {{- /* Nodes read their secrets only at startup, so a change must outdate the pods. */}}
@@ -146,10 +149,8 @@ spec:
             # The Service stops sending new clients meanwhile. SIGTERM follows, on which a leader transfers leadership.
             preStop:
               exec: { command: [sleep, '5'] }
-          # About half of the memory is for data. No CPU limit: a throttled leader misses heartbeats.
-          resources:
-            requests: { cpu: {{ $values.cpu }}, memory: {{ $values.memory }} }
-            limits: { memory: {{ $values.memory }} }
+          # About half of the memory is for data. Avoid a CPU limit: a throttled leader misses heartbeats.
+          resources: {{- include "kvorum.resources" $root | nindent 12 }}
           volumeMounts:
             {{- include "kvorum.dataMounts" $root | nindent 12 }}
             {{- include "kvorum.credentialMounts" $root | nindent 12 }}
@@ -169,7 +170,7 @@ spec:
 
 {{/* The optional flags of kvorum serve, as a JSON object. */}}
 {{- define "kvorum.flags" -}}
-{{- $flags := deepCopy .Values.settings -}}
+{{- $flags := deepCopy (.Values.settings | default dict) -}}
 {{- if .Values.standalone }}{{ $_ := set $flags "standalone" true }}{{ end -}}
 {{- if .Values.tls.allowPlain }}{{ $_ := set $flags "tls-allow-plain" true }}{{ end -}}
 {{- if .Values.sentinel.enabled -}}

@@ -20,6 +20,13 @@
 {{- if and .secret (not (or .to .claim)) }}{{ fail "backup.secret: there is no place for the backups; set backup.to" }}{{ end -}}
 {{- end -}}
 
+{{- range $label, $_ := pick (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/part-of" -}}
+{{- fail (printf "podLabels.%s: the Services select pods by this label; remove it" $label) -}}
+{{- end -}}
+{{- if and .Values.service.sourceRanges (ne .Values.service.type "LoadBalancer") -}}
+{{- fail "service.sourceRanges: only a load balancer enforces them; set service.type to LoadBalancer, or use networkPolicy" -}}
+{{- end -}}
+
 {{- $reserved := "^(id|host|port|http-port|http-url|announce|peers|join|learner|replace|data-dir|memory|proxy|standalone|(cluster-secret|password|sentinel-password)(-file)?|sentinel-(port|name)|tls-(cert|key|ca|port|allow-plain)|backup-(to|every|keep))$" -}}
 {{- range $flag, $_ := .Values.settings -}}
 {{- if regexMatch $reserved $flag -}}

@@ -34,7 +34,7 @@ containers:
     env: {{- include "kvorum.credentialEnv" . | nindent 6 }}
     resources:
       requests: { cpu: 50m, memory: 256Mi }
-      limits: { memory: 256Mi }
+      limits: { {{ include "kvorum.cpuLimit" . }}memory: 256Mi }
     volumeMounts: {{- include "kvorum.credentialMounts" . | nindent 6 }}
 volumes: {{- include "kvorum.credentialVolumes" . | nindent 2 }}
 {{- end }}
@@ -45,11 +45,11 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job can't be changed, so a change creates a new one.
-  name: {{ $join }}-{{ sha256sum $pod | trunc 8 }}
+  name: {{ $join }}-{{ print $pod (include "kvorum.podLabels" .) | sha256sum | trunc 8 }}
   labels: { app.kubernetes.io/name: {{ $join }} }
 spec:
   template:
     metadata:
-      labels: { app.kubernetes.io/name: {{ $join }} }
+      labels: { app.kubernetes.io/name: {{ $join }}{{ include "kvorum.podLabels" . }} }
     spec: {{- $pod | nindent 6 }}
 {{- end }}

@@ -3,6 +3,9 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "kvorum.name" . }}-maintenance
+  {{- with .Values.podLabels }}
+  labels: {{- include "kvorum.texts" . | trim | nindent 4 }}
+  {{- end }}
 spec:
   {{- include "kvorum.pod" . | nindent 2 }}
   restartPolicy: Never
@@ -14,6 +17,7 @@ spec:
       {{- with .Values.extraEnv }}
       env: {{- toYaml . | nindent 8 }}
       {{- end }}
+      resources: {{- include "kvorum.resources" . | nindent 8 }}
       volumeMounts: {{- include "kvorum.dataMounts" . | nindent 8 }}
   volumes:
     - name: data
