@@ -126,15 +126,15 @@ export const COLLECTION_OVERHEAD_BYTES = 256;
 
 /**
  * How much more heap than it counts as a collection takes as objects: once, and for each element. Measured
- * as the growth of the heap, with 3 to 300 elements.
+ * as the growth of the heap, with 6 to 400 elements.
  */
-const EXTRA_BYTES = 550;
+const EXTRA_BYTES = 200;
 const EXTRA_ELEMENT_BYTES: Readonly<Record<number, number>> = {
   [PACKED_KIND.list]: -29,
-  [PACKED_KIND.hash]: 43,
-  [PACKED_KIND.set]: 16,
+  [PACKED_KIND.hash]: 32,
+  [PACKED_KIND.set]: 14,
   [PACKED_KIND.integers]: 10,
-  [PACKED_KIND.zset]: -29,
+  [PACKED_KIND.zset]: -32,
 };
 
 /** See `Collection.uncountedBytes`. `kind`: one of {@link PACKED_KIND}. */
