@@ -10,6 +10,7 @@ import type { Command, CommandTable, LocalCommand, ClientConnection } from './co
 import { container, withDefaults } from './container.ts';
 import { MODULES } from './modules.ts';
 import { asSet, type ReplyFields, type ReplyValue, type Write, writeValue } from './reply-value.ts';
+import { routingTips } from './tips.ts';
 
 const shared = {
   early: true,
@@ -139,10 +140,11 @@ function requested(
 function info(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const specs = requested(connection, args);
   reply.array(specs.length);
-  for (const spec of specs) writeValue(reply, spec === undefined ? null : infoOf(spec));
+  for (const spec of specs) writeValue(reply, spec === undefined ? null : infoOf(connection, spec));
 }
 
-function infoOf(spec: CommandSpec): ReplyValue {
+function infoOf(connection: ClientConnection, spec: CommandSpec): ReplyValue {
+  const { proxy, shards } = connection.port;
   return [
     spec.name,
     spec.arity,
@@ -151,11 +153,9 @@ function infoOf(spec: CommandSpec): ReplyValue {
     spec.keys.last,
     spec.keys.step,
     flagSet(spec.categories.map((category) => `@${category}`)),
-    // Command tips, which tell clients how to fan a command out to shards and merge the replies. None are
-    // reported.
-    asSet([]),
+    asSet(routingTips(spec, proxy, shards?.isSharded === true)),
     asSet(spec.keySpecs.map(keySpecFields)),
-    asSet(subcommandsOf(spec).map(infoOf)),
+    asSet(subcommandsOf(spec).map((subcommand) => infoOf(connection, subcommand))),
   ];
 }
 

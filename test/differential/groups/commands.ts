@@ -78,7 +78,7 @@ const MOVABLE: readonly ((source: Source) => string[])[] = [
   (source) => ['xreadgroup', 'GROUP', 'g', 'c', 'STREAMS', ...source.some(() => source.key(), 4)],
 ];
 
-/** Compares replies of COMMAND INFO except for the command tips, which kvorum does not return. */
+/** Compares replies of COMMAND INFO except for the command tips, which depend on kvorum's own routing. */
 function sameInfo(expected: Value, actual: Value): boolean {
   return JSON.stringify(withoutHints(expected)) === JSON.stringify(withoutHints(actual));
 }
