@@ -117,9 +117,21 @@ function clientCommand(client: SentinelClient, [, given = '', ...rest]: readonly
       });
     case 'setinfo':
       return taking(2, () => OK);
+    // The port has no keys, so these have no effect, as in Redis Sentinel.
+    case 'no-evict':
+    case 'no-touch':
+      return taking(1, () => onOrOff(rest[0]));
+    case 'tracking':
+      return taking(Math.max(1, rest.length), () => onOrOff(rest[0]));
+    case 'capa':
+      return taking(Math.max(1, rest.length), () => OK);
     default:
       return failure(unknownSubcommand('client', given));
   }
+}
+
+function onOrOff(word = ''): Write {
+  return /^(?:on|off)$/i.test(word) ? OK : failure(SYNTAX_ERROR);
 }
 
 async function info(client: SentinelClient, args: readonly string[]): Promise<Write> {
