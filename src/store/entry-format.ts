@@ -88,6 +88,10 @@ export const FORMAT_OF = {
    * The budget of a request limits the list positions, pending entries and keys of a slot that it collects.
    */
   boundedMatches: 10,
+  /**
+   * ZADD of many members makes the set large before it adds the first, so that all can keep a score of -0.
+   */
+  sortedSetSizeHints: 10,
   /** INCREX. */
   boundedIncrements: 10,
   /** XNACK. RESTORE keeps entries released, and a delivery count stays at its maximum. */

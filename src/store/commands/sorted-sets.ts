@@ -9,7 +9,7 @@ import { type Member, SortedSet } from '../types/sorted-set.ts';
 import { randomOf, scanOf } from './elements.ts';
 import { commandsOf } from './rows.ts';
 import { scanOption } from './scan-options.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { countedElements, scannedElements } from '../estimate.ts';
 
@@ -103,6 +103,7 @@ export function addMembers(
       // Mark the key as modified only now, because a write that changes nothing must not count as a
       // modification.
       set = changeAs(context, key, SortedSet, entry);
+      if (context.format >= FORMAT_OF.sortedSetSizeHints) set.reserve(additions.length);
     }
     if (existing === undefined) {
       set?.add(name, outcome);

@@ -348,3 +348,12 @@ test('a list moves to the heap above 640 elements, and back to a cell at 512 wit
   expect(isInCellAfter('RPOP', 'key')).toBe(true);
   expect([harness.run('PTTL', 'key'), harness.store.databases.expiring]).toEqual([5000, 1]);
 });
+
+test.each([
+  [FORMAT_OF.packedDocuments, 0],
+  [FORMAT_OF.sortedSetSizeHints, -0],
+])('in format %i, the first of 301 members that ZADD gives the score -0 has %d', (format, score) => {
+  const harness = new Harness(format);
+  harness.run('ZADD', 'key', '-0', 'first', ...MANY.flatMap((name) => ['1', name]));
+  expect((harness.store.stored('key')!.value as SortedSet).get('first')?.score).toBe(score);
+});

@@ -222,6 +222,11 @@ export class SortedSet implements Collection {
     return this.#order.rank(element);
   }
 
+  /** Makes the set large if a command names more members than a small one holds. */
+  reserve(members: number): void {
+    this.#isLarge ||= members > SMALL_MEMBERS_MAX;
+  }
+
   /** Adds a member. The set must not have it yet. */
   add(name: string, score: number): void {
     meter.work(3 * searchSteps(this.size, name));
