@@ -27,6 +27,7 @@ import type { CompareFlags, ExportFlags, ImportFlags } from './transfer/flags.ts
 import { withLiveOptions, withRedisOptions } from './transfer/live-options.ts';
 import type { ReplFlags } from './repl/repl.ts';
 import { type JsonFlag, note } from './visible.ts';
+import { DEV_DEFAULTS } from './target/defaults.ts';
 
 const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$|^\d+$|^(?:rediss?|https?):\/\//;
 
@@ -110,7 +111,9 @@ function shardOption(): Option {
 
 function statusCommand(): Command {
   const command = new Command('status')
-    .description('Show the state of all nodes, given the address of any one. Exits with 1 if none responds.')
+    .description(
+      'Show the state of all nodes, given the address of any one. Without one, it also tries KVORUM_HOST and kvorum dev. Exits with 1 if none responds.',
+    )
     .addOption(jsonOption())
     .option(
       '--check',
@@ -124,7 +127,11 @@ function statusCommand(): Command {
     .action(async (options: ShardOptions & { digest?: true; check?: true }) => {
       const { status } = await import('./status.ts');
       const { json = false, digest = false, check = false } = options;
-      const { urls, login } = await operatorTargetOf(options, READ_ONLY);
+      // Monitoring must not take a healthy development cluster for the node that is down.
+      const { urls, login } = await operatorTargetOf(options, {
+        ...READ_ONLY,
+        search: check ? 'configured' : 'any',
+      });
       // Only digests need the secret. Without `--digest` it is not read, so an invalid secret causes no
       // error.
       const secret = digest ? login.secret : null;
@@ -137,14 +144,14 @@ function devCommand(): Command {
   return new Command('dev')
     .description('Run a cluster on this machine, with one log for all nodes, until Ctrl-C.')
     .argument('[settings...]', 'after --: flags of kvorum serve for every node, for example -- --proxy')
-    .option('--nodes <count>', 'number of nodes in each shard', '3')
+    .option('--nodes <count>', 'number of nodes in each shard', `${DEV_DEFAULTS.nodes}`)
     .option('--shards <count>', 'number of shards, which get equal shares of the slots', '1')
     .option(
       '--port <port>',
       'client port of the first node; further nodes use the following ports, and each HTTP port is 1000 higher',
-      '6381',
+      `${DEV_DEFAULTS.port}`,
     )
-    .option('--data-dir <path>', 'directory for the data directories of all nodes', './data-dev')
+    .option('--data-dir <path>', 'directory for the data directories of all nodes', DEV_DEFAULTS.dataDir)
     .action(async (settings: string[], flags: DevFlags) => {
       const { dev } = await import('./dev/dev.ts');
       await dev(flags, settings);

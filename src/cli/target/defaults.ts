@@ -12,3 +12,6 @@ export const DEFAULT_ADDRESSES: Readonly<Record<PortKind, Address>> = {
   client: { host: DEFAULT_HOST, port: 6380 },
   http: { host: DEFAULT_HOST, port: 7380 },
 };
+
+/** The defaults of `kvorum dev`. `port`: the client port of its first node. */
+export const DEV_DEFAULTS = { nodes: 3, port: 6381, dataDir: './data-dev' } as const;

@@ -16,12 +16,17 @@ import type { TargetFlags } from './options.ts';
 import type { Access } from './other-port.ts';
 import { probe } from './probe.ts';
 import { type ClusterUrl, type NodeUrl, type PathRule, readUrls } from './urls.ts';
+import { findLocalNode, type LocalSearch } from './local-node.ts';
 
 export interface Use {
   /** An address that the command got in a form of its own, such as `--to`, and that form's name. */
   readonly given?: { readonly name: string; readonly texts: readonly string[] } | undefined;
   /** Whether `KVORUM_URL` applies without the check in `default-node.ts`. */
   readonly trustsVariable?: boolean;
+  /**
+   * For a command on the HTTP port that may use another local node if there is none at the default address.
+   */
+  readonly search?: LocalSearch;
 }
 
 /** For commands that change nothing. */
@@ -101,6 +106,8 @@ async function locate(
   const local = (await guard?.findDefaultNode(kind, access)) ?? null;
   if (tls === null && url.nodes.some(({ isSecure }) => isSecure)) access = await enableTls({}, login);
   const isDefault = given === undefined && variable === '';
+  if (isDefault && use.search !== undefined)
+    url = { nodes: [{ ...(await findLocalNode(use.search, process.env)), kind, isSecure: false }] };
   const nodes = isDefault ? url.nodes : await portsOf(url.nodes, kind, access);
   if (local !== null) await guard?.requireSameShard(local, nodes, kind, access);
   return { nodes, database: url.database, login, access, tls };
