@@ -24,3 +24,7 @@ test.each(
 test.each(['kvorum', 'app.db', 'kvorum-0.kvorum'])('%s is an address only with credentials', (text) => {
   expect([classifyLocation(text), classifyLocation(text, true)]).toEqual(['ambiguous', 'address']);
 });
+
+test('an existing name stays ambiguous if it has a dot', () => {
+  expect(['package.json', 'src'].map((text) => classifyLocation(text))).toEqual(['ambiguous', 'directory']);
+});

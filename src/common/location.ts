@@ -26,7 +26,8 @@ export function classifyLocation(text: string, hasCredentials = false): Location
   const mayBeHost = POSSIBLE_HOST.test(text);
   if (first.split(/[\s,;@]/).some(isHost) || HOST_LIST.test(text) || (mayBeHost && hasCredentials))
     return existsSync(first) ? 'ambiguous' : 'address';
-  return mayBeHost && !existsSync(text) ? 'ambiguous' : 'directory';
+  // The directory may exist only because the first warning was missed.
+  return mayBeHost && (text.includes('.') || !existsSync(text)) ? 'ambiguous' : 'directory';
 }
 
 function isHost(text: string): boolean {

@@ -352,7 +352,7 @@ class Server {
       void resetDefault({ password, users: this.#users, router, logger: this.#logger, stopped }).catch(
         this.#onFatal,
       );
-    const consoleUrl = `${this.#ownUrl.get()}/`;
+    const consoleUrl = `${this.#tls?.urlOf(this.#ownUrl.get(), null) ?? this.#ownUrl.get()}/`;
     return { address, httpAddress: this.#httpAddress, consoleUrl, stop: () => this.stop() };
   }
 

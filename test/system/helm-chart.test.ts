@@ -67,18 +67,32 @@ describe.runIf(hasHelm)('the chart', () => {
 
   test.each([
     [['cache'], ['shop-kvorum']],
-    [['cache', 'queue'], ['shop-kvorum', 'shop-kvorum-cache']],
+    [
+      ['cache', 'queue'],
+      ['shop-kvorum', 'shop-kvorum-cache'],
+    ],
   ])('under the aliases %j, has the names %j', async (aliases, names) => {
     const chart = folder();
     cpSync('deploy/helm/kvorum', join(chart, 'charts/kvorum'), { recursive: true });
     const dependencies = aliases.map((alias) => ({ name: 'kvorum', version: '*', alias }));
-    writeFileSync(join(chart, 'Chart.yaml'), JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }));
-    const sets = resourcesIn((await run('helm', ['template', 'shop', chart])).stdout).filter(({ kind }) => kind === 'StatefulSet');
+    writeFileSync(
+      join(chart, 'Chart.yaml'),
+      JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }),
+    );
+    const sets = resourcesIn(await run('helm', ['template', 'shop', chart])).filter(
+      ({ kind }) => kind === 'StatefulSet',
+    );
     expect(sets.map(({ metadata }) => metadata.name).toSorted()).toEqual(names);
   });
 
   test('gives every pod the labels, the account and the limits that a namespace may demand', async () => {
-    const values = { podLabels: { team: 7 }, serviceAccountName: 'db', cpuLimit: 2, openshift: true, settings: null };
+    const values = {
+      podLabels: { team: 7 },
+      serviceAccountName: 'db',
+      cpuLimit: 2,
+      openshift: true,
+      settings: null,
+    };
     const pod = {
       metadata: { labels: { team: '7' } },
       spec: {
@@ -98,15 +112,22 @@ describe.runIf(hasHelm)('the chart', () => {
       spec: { ports: [{ port: 6380 }], loadBalancerSourceRanges: service.sourceRanges },
     });
     expect(await rendered('NetworkPolicy', { networkPolicy: { enabled: true } })).toMatchObject([
-      { spec: { ingress: [{ from: [{}, {}] }, { from: [{ podSelector: {} }], ports: [{ port: 6380 }, { port: 26379 }] }] } },
+      {
+        spec: {
+          ingress: [
+            { from: [{}, {}] },
+            { from: [{ podSelector: {} }], ports: [{ port: 6380 }, { port: 26379 }] },
+          ],
+        },
+      },
     ]);
   });
 
   test('labels scraped pods as the alerts expect', async () => {
     const relabelings = [{ targetLabel: 'job', replacement: 'kvorum' }, { targetLabel: 'cluster' }];
-    expect(await rendered('PodMonitor', { podMonitor: { enabled: true, endpoint: { interval: '5s' } } })).toMatchObject([
-      { spec: { podMetricsEndpoints: [{ port: 'http', interval: '5s', relabelings }] } },
-    ]);
+    expect(
+      await rendered('PodMonitor', { podMonitor: { enabled: true, endpoint: { interval: '5s' } } }),
+    ).toMatchObject([{ spec: { podMetricsEndpoints: [{ port: 'http', interval: '5s', relabelings }] } }]);
   });
 
   test('passes values on unchanged', async () => {

@@ -105,10 +105,17 @@ async function loadShard(
   const until = cut.until === null ? '' : ` --until ${timeText(cut.until)}`;
   const commandFor = (other: string): string =>
     `  kvorum restore ${locations.map(quoted).join(' ')}${until} --shard ${quoted(other)} --data-dir <new> ` +
-    (other === first ? `--http-url ${firstUrl}` : `--http-url <url> --main-url ${firstUrl}`);
-  const commands = cut.names.filter((other) => other !== name).map(commandFor);
-  const intro = 'The cluster serves keys as soon as all shards are running. Restore each of the others once:';
-  return { loaded, next: commands.length === 0 ? [] : [intro, ...commands] };
+    `--http-url <url> --main-url ${firstUrl}`;
+  // The first shard is restored already, because --main-url names it.
+  const commands = others.filter((other) => other !== name).map(commandFor);
+  const rest = commands.length === 0 ? '' : ' Restore each of the others once:';
+  return {
+    loaded,
+    next:
+      others.length === 0
+        ? []
+        : [`The cluster serves keys as soon as all shards are running.${rest}`, ...commands],
+  };
 }
 
 function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>): Promise<T> {

@@ -28,6 +28,7 @@ const SHARDS_MAX = 8;
 const JOIN_TIMEOUT_MS = 30_000;
 /** Written once the shards are joined. From then on, `kvorum dev` leaves their slots to the user. */
 const JOINED_FILE = 'joined.txt';
+const PROXY_FLAGS = /^--(proxy|standalone|cluster-enabled)(=|$)/;
 const OWN_FLAGS = /^--(id|port|http-port|http-url|announce|tls-port|data-dir|peers|join)(=|$)/;
 
 export interface DevFlags {
@@ -137,7 +138,7 @@ class DevCluster {
       }
       if (joined !== true) continue;
       this.#log.phase = 'running';
-      return say(greeting(this.#nodes, leader, leaders));
+      return say(greeting(this.#nodes, leader, leaders, this.#settings));
     }
   }
 
@@ -169,7 +170,12 @@ function shardsAmong(places: readonly DevNodeAddress[]): string[] {
 }
 
 /** Returns the welcome text. `leader`: the leader of the first shard. */
-function greeting(nodes: readonly DevNode[], leader: DevNode, leaders: readonly DevNode[]): string {
+function greeting(
+  nodes: readonly DevNode[],
+  leader: DevNode,
+  leaders: readonly DevNode[],
+  settings: readonly string[],
+): string {
   const ofShards = <Item>(item: Item): Item[] => (leaders.length > 1 ? [item] : []);
   const { port, url } = (nodes.find((node) => node !== leader) ?? leader).place;
   const { npm_package_name: project, npm_command: npm } = process.env;
@@ -195,7 +201,9 @@ function greeting(nodes: readonly DevNode[], leader: DevNode, leaders: readonly 
   return [
     `The cluster is ready, and ${leaders.map(({ place }) => [place.id, 'leads', ...ofShards(place.shard)].join(' ')).join(', ')}.\n`,
     block(table),
-    ...ofShards('Clients need cluster mode, unless dev is started with: -- --proxy\n'),
+    ...(settings.some((word) => PROXY_FLAGS.test(word))
+      ? []
+      : ofShards('Clients need cluster mode, unless dev is started with: -- --proxy\n')),
     `Open the console in a browser: ${url}/\n`,
     'Try in another shell:\n',
     block(tries),

@@ -15,9 +15,8 @@ export async function finalize(target: ClusterTarget, isOneShard: boolean, flags
   const shards = isOneShard ? [] : await shardsAt(target);
   if (shards.length <= 1) {
     const clusterVersion = await finalizeAt(target);
-    return print(flags, { finalized: [{ shard: null, clusterVersion }] }, [
-      textOf('the cluster', clusterVersion),
-    ]);
+    print(flags, { finalized: [{ shard: null, clusterVersion }] }, [textOf('the cluster', clusterVersion)]);
+    return requireComplete([{ clusterVersion }]);
   }
   const obstacles = (await Promise.all(shards.map((shard) => obstacleOf(target, shard)))).flat();
   if (obstacles.length > 0)
@@ -39,6 +38,12 @@ export async function finalize(target: ClusterTarget, isOneShard: boolean, flags
     // After a failure, too: it does not undo the shards before it.
     print(flags, { finalized }, []);
   }
+  requireComplete(finalized);
+}
+
+function requireComplete(finalized: readonly { readonly clusterVersion: number }[]): void {
+  if (finalized.some(({ clusterVersion }) => clusterVersion < FORMAT_MAX))
+    throw new CommandError(`the upgrade to version ${FORMAT_MAX} is not complete`);
 }
 
 /**
