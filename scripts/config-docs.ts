@@ -43,6 +43,7 @@ executable, and defaults to the container's limit in a container. Data may fill 
 | \`--memory\` | any keys and values | packed values | keys with values of 100 bytes |
 |---|---|---|---|
 | \`256mb\` | 95 MiB | 95 MiB | 0.4 million |
+| \`512mb\` | 215 MiB | 245 MiB | 1 million |
 | \`1gb\` | 480 MiB | 610 MiB | 2.6 million |
 | \`4gb\` | 2 GiB | 2.8 GiB | 12 million |
 | \`16gb\` | 8.3 GiB | 11.6 GiB | 50 million |
@@ -50,12 +51,14 @@ executable, and defaults to the container's limit in a container. Data may fill 
 - **The smallest node sets the limit for the cluster.** Voters exchange their limits. Above the lowest one, the leader rejects writes that
   need memory with \`-OOM\`, or evicts keys if \`maxmemory-policy\` allows it.
 - \`INFO memory\` reports the limit as \`maxmemory\` and the data as \`used_memory_dataset\`. \`used_memory\` also includes the node itself and garbage.
-  The limit rises as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
+  [The limit rises](memory.md#the-data-limit) as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
 - If nodes share a machine, give each a \`--memory\`, so that the total fits in the machine. A node logs a warning if \`--memory\` exceeds the
   memory of its machine or container, because the system would kill it before it rejects any write.
 - \`--max-old-space-size\`, on Node's command line or in \`NODE_OPTIONS\`, sets the heap size instead of \`--memory\`. A node does not start if
-  both are specified. Prefer \`--memory\`, which also keeps V8's young generation small.
-- Scripts, and commands such as \`EXPIRE\` and \`XREADGROUP\`, keep running until only a fifth of the heap is left or its pages are exhausted, so
+  both are specified. Prefer \`--memory\`, which also keeps V8's young generation small. In \`ps\`, the flag appears again with twice the size.
+  That is room for unused parts of V8's pages, not for data. A member that is started with \`--max-heap-size\` or \`--max-old-space-size-percentage\`
+  has no such room, so its leader also counts garbage and unused pages against the limit.
+- Scripts, and commands that add little, such as \`EXPIRE\` and \`XREADGROUP\`, keep running until only a fifth of the heap is left, so
   that clients can still release locks and drain queues.
 - After a few idle seconds, a node releases [most of the memory](memory.md#resident-memory) of deleted keys and of a bulk load. The [changes retained for watchers](limits.md#http-api) are kept.
 
