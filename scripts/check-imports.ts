@@ -52,7 +52,11 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   embedded: { imports: ['store', 'memory', 'wal', 'formats', 'files', 'common'], typesOf: ['raft'] },
   backup: { imports: ['store', 'memory', 'wal', 'formats', 'files'], typesOf: ['raft'] },
   client: { imports: ['common'], typesOf: ['embedded'], modules: ['files/errors.ts'] },
-  'resp-client': { imports: ['common', 'formats'], typesOf: ['server'], modules: ['backup/errors.ts'] },
+  'resp-client': {
+    imports: ['common', 'formats'],
+    typesOf: ['server'],
+    modules: ['backup/errors.ts', 'server/hidden-cluster.ts'],
+  },
   transfer: {
     imports: ['store', 'formats', 'files', 'backup', 'common', 'resp-client'],
     typesOf: [],

@@ -36,6 +36,11 @@ export function checkCombinations(config: Config): void {
   }
   checkTls(config);
   checkSentinel(config);
+  if (!config.clusterEnabled && !config.proxy && config.sentinelPort === null) {
+    throw new ConfigError(
+      '--cluster-enabled no: clients of a single Redis do not follow redirects; do not turn --proxy or --standalone off',
+    );
+  }
   if (port !== 0 && port === httpPort) {
     throw new ConfigError(`--http-port: ${httpPort} is also the client port; specify two different ports`);
   }

@@ -77,6 +77,7 @@ describe('precedence of flags, variables and defaults', () => {
       databases: 16,
       followerReads: false,
       relaxedOrder: false,
+      clusterEnabled: true,
       standalone: false,
       sentinelPort: null,
       sentinelName: 'mymaster',
@@ -93,6 +94,12 @@ describe('precedence of flags, variables and defaults', () => {
     const config = readConfig({ port: '6999' }, environment);
     expect(config.port).toBe(6999);
     expect(config.dataDir).toBe('/var/lib/kvorum');
+  });
+
+  test('--cluster-enabled no implies --standalone, and needs a node that forwards requests', () => {
+    const flags = { clusterEnabled: 'no' };
+    expect(readConfig(flags, {})).toEqual({ ...readConfig({ standalone: true }, {}), clusterEnabled: false });
+    expect(() => readConfig(flags, { KVORUM_PROXY: 'no' })).toThrow('do not follow redirects');
   });
 
   test('--standalone and --sentinel-port change defaults, and explicit settings override them', () => {

@@ -106,6 +106,8 @@ export interface Config {
   readonly followerReads: boolean;
   /** Whether a proxy keeps the order of a connection's requests only within each slot. */
   readonly relaxedOrder: boolean;
+  /** Whether applications may see that the node is part of a cluster. */
+  readonly clusterEnabled: boolean;
   /** Only changes the defaults of other settings: see {@link Setting.defaultWith}. */
   readonly standalone: boolean;
   /** Whether a follower forwards requests to the leader, and reports itself as a primary. */
@@ -139,8 +141,8 @@ export interface Setting<Value> {
   readonly description: string;
   /** The value to parse when the setting is not specified. */
   readonly default?: string;
-  /** Replaces `default` if one of these settings is on. They must come earlier in the table. */
-  readonly defaultWith?: { readonly settings: readonly (keyof Config)[]; readonly value: string };
+  /** Replaces `default` if `applies` holds for the settings that come earlier in the table. */
+  readonly defaultWith?: { readonly applies: (earlier: Config) => boolean; readonly value: string };
   /** Describes a default that is not a fixed value but is derived from other settings. */
   readonly defaultNote?: string;
   /** May be given as a file, and must never be shown. */
@@ -494,12 +496,21 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: 'false',
     read: readSwitch,
   },
+  clusterEnabled: {
+    flag: 'cluster-enabled',
+    argument: '<yes|no>',
+    description:
+      'With "no", clients see a single Redis server: the node rejects CLUSTER commands, and reports cluster_enabled:0. Implies --standalone. Replication is not affected.',
+    default: 'yes',
+    read: readSwitch,
+  },
   standalone: {
     flag: 'standalone',
     argument: null,
     description:
-      'Serve applications that expect a single Redis server. Short for --proxy --unknown-outcome disconnect; either can still be set explicitly.',
+      'Serve clients of a single Redis server and cluster clients alike. Short for --proxy --unknown-outcome disconnect; either can still be set explicitly.',
     default: 'false',
+    defaultWith: { applies: ({ clusterEnabled }) => !clusterEnabled, value: 'true' },
     read: readSwitch,
   },
   sentinelPort: {
@@ -532,7 +543,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'Forward requests to the leader instead of redirecting clients, for clients that do not follow redirects.',
     default: 'false',
-    defaultWith: { settings: ['standalone'], value: 'true' },
+    defaultWith: { applies: ({ standalone }) => standalone, value: 'true' },
     read: readSwitch,
   },
   unknownOutcome: {
@@ -541,7 +552,10 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'How a client learns that the outcome of its write is unknown after a change of leader: "error" replies -UNKNOWN, "disconnect" closes the connection, which client libraries for Redis understand.',
     default: 'error',
-    defaultWith: { settings: ['standalone', 'sentinelPort'], value: 'disconnect' },
+    defaultWith: {
+      applies: ({ standalone, sentinelPort }) => standalone || sentinelPort !== null,
+      value: 'disconnect',
+    },
     read: oneOf(UNKNOWN_OUTCOMES),
   },
   logLevel: {

@@ -36,8 +36,7 @@ export function readConfig(
   for (const name of names) {
     const setting: Setting<unknown> = SETTINGS[name];
     const { defaultWith } = setting;
-    const applies = defaultWith?.settings.some((other) => given[other] !== null && given[other] !== false);
-    const row = defaultWith && applies ? { ...setting, default: defaultWith.value } : setting;
+    const row = defaultWith?.applies(given as Config) ? { ...setting, default: defaultWith.value } : setting;
     given[name] = readSetting(row, flags[name], environment);
   }
   const read = given as Omit<Config, 'httpPort'> & { readonly httpPort: number | null };

@@ -687,6 +687,7 @@ class Server {
       maxRequestBytes,
       followerReads,
       relaxedOrder: this.#config.relaxedOrder,
+      clusterEnabled: this.#config.clusterEnabled,
       router,
       lockWaits: new LockWaits({
         engine,

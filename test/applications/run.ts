@@ -33,7 +33,7 @@ export async function applications(deployment: string, shards: number, size: num
     defaults: { faultMs: FAULT_MS_MAX },
     nodes: {
       clusters: shards,
-      args: deployment === 'haproxy' ? ['--standalone'] : [],
+      args: deployment === 'haproxy' ? ['--cluster-enabled', 'no'] : [],
       settings: (id) => (deployment === 'sentinel' ? { KVORUM_SENTINEL_PORT: `${sentinelPortOf(id)}` } : {}),
     },
     async run(soak) {

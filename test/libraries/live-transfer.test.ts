@@ -14,7 +14,7 @@ const JOBS_PER_PHASE = 300;
 
 test('BullMQ moves to the cluster and back, and completes every accepted job', async () => {
   const redis = await startRedis();
-  const leader = await (await startCluster(3, ['--standalone'])).leader();
+  const leader = await (await startCluster(3, ['--cluster-enabled', 'no'])).leader();
   const [accepted, completed] = [new Set<number>(), new Set<number>()];
   const end = new AbortController();
   let next = 0;

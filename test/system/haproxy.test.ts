@@ -59,7 +59,7 @@ test.runIf(hasHaproxy && hasTool('openssl'))(
 );
 
 describe.runIf(hasHaproxy)('the shipped HAProxy configuration', () => {
-  const cluster = suiteCluster(3, ['--standalone']);
+  const cluster = suiteCluster(3, ['--cluster-enabled', 'no']);
 
   test.each(['destroy', 'resetAndDestroy'] as const)(
     "closes the node's connection when a waiting client calls %s()",

@@ -321,7 +321,7 @@ test.runIf(hasRedis)('--check tries the login and the kind of client at the clus
   for (const expected of [
     /password of Redis do not work/,
     /passwords .*: shop;/,
-    /--standalone/,
+    /--cluster-enabled no/,
     /min-replicas-to-write/,
   ])
     expect(output).toMatch(expected);

@@ -231,7 +231,7 @@ describe.runIf(hasRedis)('an export', () => {
   test('reads a key that a node cannot dump through a follower, and pauses all nodes from there', async () => {
     const [redis, cluster] = [
       await startRedis(),
-      await startCluster(3, ['--standalone', '--memory', '128mb']),
+      await startCluster(3, ['--cluster-enabled', 'no', '--memory', '128mb']),
     ];
     const [leader, [first, second]] = [await cluster.leader(), await cluster.followers()];
     await write(

@@ -27,6 +27,7 @@ import { Connection } from '../../resp-client/connection.ts';
 import { pipeline, type Reply, ReplyError } from '../../resp-client/replies.ts';
 import type { PortKind } from './defaults.ts';
 import { rejectSentinel } from '../../resp-client/sentinel-port.ts';
+import { askTopology } from '../../resp-client/topology.ts';
 
 /** How to get a node to describe itself. Credentials are read only if they are needed. */
 export interface Access {
@@ -174,7 +175,7 @@ async function askClientPort(
   try {
     const [greeting = null] = await pipeline(connection, [login], CONNECT_MS_MAX);
     if (greeting instanceof ReplyError && greeting.text.startsWith(NEEDS_TLS)) return [greeting];
-    const replies = await pipeline(connection, requests, CONNECT_MS_MAX);
+    const replies = await askTopology(connection, requests);
     return isDenial(greeting) && isDenial(replies[0]) && password !== null ? [greeting] : replies;
   } finally {
     connection.close();

@@ -92,6 +92,8 @@ export interface ClientPortOptions {
   readonly unknownOutcome?: UnknownOutcome;
   /** See {@link PortSettings.relaxedOrder}. */
   readonly relaxedOrder?: boolean;
+  /** See {@link PortSettings.clusterEnabled}. */
+  readonly clusterEnabled?: boolean;
   readonly logger: Logger;
   /** Called when a client has asked this node to shut down. */
   readonly onShutDown?: () => void;
@@ -147,6 +149,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     const {
       unknownOutcome = 'error',
       relaxedOrder = false,
+      clusterEnabled = true,
       tls = null,
       bursts = new AcceptBursts(),
     } = options;
@@ -175,7 +178,16 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.tracking = new Tracking(engine.events, this.connections, this.memory);
     this.#listenToStore();
     this.#nodeId = engine.status().id;
-    this.settings = { host, port, maxClients, maxRequestBytes, followerReads, unknownOutcome, relaxedOrder };
+    this.settings = {
+      host,
+      port,
+      maxClients,
+      maxRequestBytes,
+      followerReads,
+      unknownOutcome,
+      relaxedOrder,
+      clusterEnabled,
+    };
     this.statistics = {
       startedAt: this.monotonic(),
       connections: 0,

@@ -8,13 +8,14 @@ import { NOTHING } from '../../store/commands/rows.ts';
 import { rejectWith } from '../../store/errors.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { portOf } from '../addresses.ts';
+import { CLUSTER_DISABLED, TOOL_NAME } from '../hidden-cluster.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
 import { keySlot, SLOTS } from '../../store/slots/slot.ts';
 import { clusterKeyCommands } from '../../store/commands/cluster-keys.ts';
 import { countOf, rangesText } from '../../store/slots/ranges.ts';
 import { type Group, groupsOf, mapOf, nodeName, type Reachable } from './cluster-map.ts';
 import { clusterMoveCommands } from './cluster-moves.ts';
-import { container, withDefaults } from './container.ts';
+import { container, type SubcommandSpec, withDefaults } from './container.ts';
 import { notApplicableClusterSubcommands } from './not-applicable.ts';
 import { type ReplyFields, writeValue } from './reply-value.ts';
 
@@ -147,10 +148,22 @@ export const clusterCommands: readonly LocalCommand[] = [
       ]),
       ...clusterMoveCommands,
       ...notApplicableClusterSubcommands,
-    ],
+    ].map(unlessHidden),
     clusterKeyCommands,
   ),
 ];
+
+/** Makes a subcommand fail with `--cluster-enabled no`. */
+function unlessHidden(spec: SubcommandSpec): SubcommandSpec {
+  return {
+    ...spec,
+    run(connection, args, reply) {
+      if (!connection.port.settings.clusterEnabled && connection.name !== TOOL_NAME)
+        rejectWith(CLUSTER_DISABLED);
+      spec.run(connection, args, reply);
+    },
+  };
+}
 
 /**
  * Leaves out nodes that are down, as Redis does: some clients wait until each node named here replies. A node

@@ -35,7 +35,7 @@ function allParameters(): ReadonlyMap<string, Parameter> {
     ['bind', ({ settings }) => settings.host],
     ['client-query-buffer-limit', ({ settings }) => String(settings.maxRequestBytes)],
     ['cluster-databases', ({ engine }) => String(engine.databases)],
-    ['cluster-enabled', () => 'yes'],
+    ['cluster-enabled', ({ settings }) => (settings.clusterEnabled ? 'yes' : 'no')],
     ['databases', ({ engine }) => String(engine.databases)],
     ['maxclients', ({ settings }) => String(settings.maxClients)],
     ['maxmemory-clients', ({ memory }) => (Number.isFinite(memory.max) ? String(memory.max) : '0')],

@@ -178,6 +178,8 @@ export interface PortSettings {
   readonly unknownOutcome: UnknownOutcome;
   /** Whether a proxy keeps the order of a connection's requests only within each slot. */
   readonly relaxedOrder: boolean;
+  /** Whether applications may see that the node is part of a cluster. */
+  readonly clusterEnabled: boolean;
   readonly maxClients: number;
   readonly maxRequestBytes: number;
 }

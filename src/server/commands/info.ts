@@ -382,12 +382,13 @@ function latencyStatistics({ engine }: PortContext): Fields {
   });
 }
 
-/** `cluster_enabled` is 1 at a proxy too, because the cluster client of redis-py connects only then. */
-function cluster({ shards }: PortContext): Fields {
-  if (shards?.isSharded !== true) return [['cluster_enabled', 1]];
+/** `cluster_enabled` is 1 by default even at a proxy, because the cluster client of redis-py requires that. */
+function cluster({ shards, settings }: PortContext): Fields {
+  const enabled = ['cluster_enabled', Number(settings.clusterEnabled)] as const;
+  if (shards?.isSharded !== true) return [enabled];
   const { name, slots, state } = shards.own;
   return [
-    ['cluster_enabled', 1],
+    enabled,
     ['cluster_shards', state?.shards.length ?? 1],
     ['shard_name', name],
     ['shard_slots', countOf(slots)],

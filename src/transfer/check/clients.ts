@@ -114,11 +114,11 @@ async function whyUnsuitable(
   if (redis.isCluster)
     return info.get('cluster_enabled') === '1'
       ? null
-      : 'clients of Redis Cluster may reject a node without cluster mode; start the nodes without --standalone';
+      : 'clients of Redis Cluster may reject a node without cluster mode; start the nodes without --cluster-enabled no';
   const [port, master] = [info.get('raft_sentinel_port'), sentinels[0]?.master];
   if (master === undefined)
     return written instanceof ReplyError && written.code === 'MOVED'
-      ? 'clients of a single Redis get MOVED at followers; start the nodes with --standalone'
+      ? 'clients of a single Redis get MOVED at followers; start the nodes with --cluster-enabled no'
       : null;
   if (port === undefined) throw new CommandError(`${nameOf(address)} does not report its Sentinel port`);
   if (port === '0')

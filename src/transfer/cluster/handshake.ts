@@ -1,16 +1,11 @@
 /** Connects to one node, logs in, and asks for its place in the cluster. */
 import { CommandError } from '../../common/command-error.ts';
 import { utf8Of } from '../../formats/text.ts';
-import {
-  type Address,
-  CONNECT_MS_MAX,
-  ConnectionLost,
-  type Credentials,
-  NEEDS_TLS,
-} from '../../resp-client/address.ts';
+import { type Address, ConnectionLost, type Credentials, NEEDS_TLS } from '../../resp-client/address.ts';
 import { Connection } from '../../resp-client/connection.ts';
-import { pipeline, type Reply, ReplyError } from '../../resp-client/replies.ts';
+import { type Reply, ReplyError } from '../../resp-client/replies.ts';
 import { rejectSentinel } from '../../resp-client/sentinel-port.ts';
+import { askTopology } from '../../resp-client/topology.ts';
 import { isClientLimit, isPassing } from './passing-errors.ts';
 import { type Member, rangesIn, type SlotRange } from './slot-map.ts';
 
@@ -69,7 +64,7 @@ async function credentialsFor(node: Connection, credentials: Credentials): Promi
 
 /** Throws the errors that a server sends before it disconnects. */
 async function ask(node: Connection, ...request: string[]): Promise<Reply> {
-  const [reply = null] = await pipeline(node, [request], CONNECT_MS_MAX);
+  const [reply = null] = await askTopology(node, [request]);
   if (!(reply instanceof ReplyError)) return reply;
   if (isClientLimit(reply)) throw new NotAdmitted(node, reply);
   if (reply.text.startsWith(NEEDS_TLS)) throw new CommandError(`${node.name} replied: ${reply.text}`);
