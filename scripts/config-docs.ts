@@ -9,16 +9,17 @@ const HEAD = `# Configuration: settings, memory, secrets, heartbeat
 
 <!-- Written by scripts/config-docs.ts from src/server/config.ts: change the table there, then run npm run docs. -->
 
-You can pass every setting of \`kvorum serve\` as a flag or as an environment variable. See also [Size a node](memory.md#size-a-node).
+You can pass every setting of \`kvorum serve\` as a flag, as an environment variable, or in a
+[configuration file](../operations/configuration-file.md). See also [Size a node](memory.md#size-a-node).
 
 \`\`\`sh
 KVORUM_MEMORY=4gb kvorum serve --port 6380 --data-dir ./data
 \`\`\`
 
 A flag overrides a variable, which overrides the
-default, and an empty variable counts as unset. The node validates all settings before it touches its data. If one is invalid, it exits
+file, and an empty variable counts as unset. The node validates all settings before it touches its data. If one is invalid, it exits
 with code 1 and prints one line with the setting, its value and the fix. Settings of the whole cluster, such as \`request-step-limit\`, are
-changed with [\`CONFIG SET\`](commands.md) instead.
+changed with [\`CONFIG SET\`](commands.md) instead. The file can declare their initial values.
 
 | flag | variable | default | meaning |
 |---|---|---|---|
@@ -29,7 +30,7 @@ const TAIL = `
 |---|---|
 | size | bytes; units of 1024: \`64kb\`, \`1.5gb\`, \`512Mi\`, \`2GiB\`; units of 1000, as in Redis and Kubernetes: \`500M\`, \`1G\` |
 | duration | an integer with a unit: \`90s\`, \`15m\`, \`1h\`, \`7d\` |
-| switch | the bare flag; in a variable \`true\`, \`yes\`, \`on\`, \`1\` or \`false\`, \`no\`, \`off\`, \`0\` |
+| switch | the bare flag; in a variable or a file \`true\`, \`yes\`, \`on\`, \`1\` or \`false\`, \`no\`, \`off\`, \`0\` |
 
 Some environment file loaders, such as \`docker run --env-file\`, keep quotes, trailing spaces or comments in a value. The node rejects such a
 value, and likewise a path with an unexpanded \`~\` or variable. It logs every unknown variable that starts with \`KVORUM_\`, because it may be misspelt.

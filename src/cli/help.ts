@@ -7,6 +7,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   '': ['dev', 'status --url 127.0.0.1:6381', 'repl --url 127.0.0.1:6381 SET greeting hello'],
   serve: [
     'serve --data-dir ./data',
+    'serve kvorum.conf --check',
     'serve --id n2 --port 6382 --data-dir ./data-n2 --join http://127.0.0.1:7380',
   ],
   dev: ['dev', 'dev --shards 2 -- --proxy'],

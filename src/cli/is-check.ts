@@ -9,6 +9,7 @@ export const EXIT_NO_RESPONSE = 2;
 export function isCheck([, , verb, ...args]: readonly string[]): boolean {
   if (verb === 'check' || verb === 'doctor' || (verb === 'cluster' && args[0] === 'alarms')) return true;
   if (verb === 'shard' && args[0] === 'check') return true;
+  if (verb === 'serve') return false;
   // These subcommands pass arguments on to a command.
   return !['repl', 'lock', 'watch'].includes(verb ?? '') && [verb, ...args].includes('--check');
 }

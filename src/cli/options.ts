@@ -1,6 +1,7 @@
 /** Options that several subcommands share: `--json`, and the settings of a node. */
 import { Option } from 'commander';
 import { type Config, type Setting, SETTINGS, variableOf } from '../server/config.ts';
+import type { ConfigFile } from '../server/config-file.ts';
 import { note } from './visible.ts';
 import { readOne } from '../server/read-config.ts';
 
@@ -35,7 +36,11 @@ export function flagsOf(
 export type PrepareProcess = (memory: number | null) => Promise<string | null>;
 
 /** Calls `prepare` with the value of `--memory`, and prints its warning. */
-export async function prepareWith(prepare: PrepareProcess, memory: string | true | undefined): Promise<void> {
-  const problem = await prepare(readOne('memory', memory, process.env));
+export async function prepareWith(
+  prepare: PrepareProcess,
+  memory: string | true | undefined,
+  file?: ConfigFile,
+): Promise<void> {
+  const problem = await prepare(readOne('memory', memory, process.env, file));
   if (problem !== null) note(`kvorum: ${problem}`);
 }

@@ -3,6 +3,10 @@ import { servesWithDefaultMemory } from './own-process.ts';
 
 test.each([
   ['serve --port 1', {}, true],
+  ['serve a.conf', {}, false],
+  ['serve --proxy a.conf', {}, false],
+  ['serve --port=1 a.conf', {}, false],
+  ['serve --config=a.conf', {}, false],
   ['status', {}, false],
   ['serve --memory 1gb', {}, false],
   ['serve --memory=1gb', {}, false],

@@ -11,6 +11,7 @@ import { getHeapStatistics } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';
 import { allocatorVariables, defaultMemory, heapFlags } from '../memory/process-memory.ts';
 import { CommandError } from '../common/command-error.ts';
+import { SETTINGS } from '../server/config.ts';
 import { signalsHandled } from './process-one.ts';
 import { HEADROOM_BYTES, headroomFlags, OLD_SPACE_FLAG } from '../memory/headroom.ts';
 
@@ -30,12 +31,19 @@ export function heapFlagGiven(): string | undefined {
 }
 
 /**
- * Whether the command is `serve` without a memory setting. The required Node flags are then known without
+ * Whether the command is `serve` without a memory setting or a configuration file. The required Node flags are then known without
  * parsing the command line.
  */
 export function servesWithDefaultMemory({ argv, env }: Pick<NodeJS.Process, 'argv' | 'env'>): boolean {
   const namesMemory = [...argv, ...Object.keys(env)].some((name) => /^(?:--memory|KVORUM_MEMORY)/.test(name));
-  return argv[2] === 'serve' && !namesMemory;
+  return argv[2] === 'serve' && !namesMemory && !argv.slice(3).some(namesFile);
+}
+
+function namesFile(arg: string, at: number, args: readonly string[]): boolean {
+  if (arg.startsWith('-')) return arg === '--' || arg === '-' || arg.startsWith('--config');
+  return !Object.values(SETTINGS).some(
+    ({ flag, argument }) => argument !== null && args[at - 1] === `--${flag}`,
+  );
 }
 
 /**

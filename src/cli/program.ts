@@ -10,6 +10,8 @@ import { availableMemory } from '../memory/process-memory.ts';
 import { FORMATS, IMPORT_FORMATS } from '../formats/format.ts';
 import { type Config, SETTINGS } from '../server/config.ts';
 import { VERSION } from '../server/version.ts';
+import { readConfigFile } from '../server/config-file.ts';
+import { adviceOn } from '../server/config-redis.ts';
 import { ConfigError } from '../server/config-values.ts';
 import { readConfig } from '../server/read-config.ts';
 import type { DevFlags } from './dev/dev.ts';
@@ -98,7 +100,8 @@ export function program(prepare: PrepareProcess = async () => null): Command {
 }
 
 function redactUsageErrors(command: Command): void {
-  command.configureOutput({ outputError: (text, write) => write(redactUsageError(text)) });
+  const reword = command.name() === 'serve' ? withRedisAdvice : String;
+  command.configureOutput({ outputError: (text, write) => write(reword(redactUsageError(text))) });
   for (const verb of command.commands) redactUsageErrors(verb);
 }
 
@@ -446,22 +449,38 @@ function formatOption(otherwise: string): Option {
   return new Option('--format <format>', `format of the file (default: ${otherwise})`).choices(FORMATS);
 }
 
+/** Replaces commander's suggestion for a flag of `redis-server`, which goes only by the spelling. */
+function withRedisAdvice(text: string): string {
+  const [error = '', name = ''] = /^.*unknown option '--([\w-]+).*/.exec(text) ?? [];
+  const advice = adviceOn(name, (flag) => `--${flag}`);
+  return advice === null ? text : `${error}; ${advice}\n`;
+}
+
 function serveCommand(prepare: PrepareProcess): Command {
-  const command = new Command('serve').description('Run one node of a cluster, or a cluster of one.');
+  const command = new Command('serve')
+    .description('Run one node of a cluster, or a cluster of one.')
+    .argument('[file]', 'configuration file in the syntax of redis.conf; flags and variables override it')
+    .option('--config <file>', 'the same as the argument')
+    .option('--check', 'check the settings without starting the node; exit with 1 if they are invalid');
   let section = '';
   for (const name of Object.keys(SETTINGS) as (keyof Config)[]) {
     section = SECTIONS[name] ?? section;
     command.addOption(optionOf(SETTINGS[name]).helpGroup(section));
   }
-  return command.action(async (given: Record<string, string | true>) => {
+  return command.action(async (argument: string | undefined, given: Record<string, string | true>) => {
+    const { config: option, check } = command.opts<{ config?: string; check?: true }>();
+    if (argument !== undefined && option !== undefined)
+      throw new CommandError('--config: the argument names a configuration file too; specify only one');
+    const path = argument ?? option;
+    const file = path === undefined ? undefined : readConfigFile(path);
     const flags = flagsOf(given);
     // This may replace the process, so it comes before the other settings are read: a secret may come through
     // a pipe, which can be read only once.
-    await prepareWith(prepare, flags.memory);
+    await prepareWith(prepare, flags.memory, file);
     const shortage = tooLittleMemory(availableMemory(), heapBytes());
     if (shortage !== null) throw new CommandError(shortage);
-    const config = readConfig(flags, process.env);
-    const { serve } = await import('./serve.ts');
-    await serve(config);
+    const config = readConfig(flags, process.env, file);
+    const { checkSettings, serve } = await import('./serve.ts');
+    await (check ? checkSettings : serve)(config, file);
   });
 }

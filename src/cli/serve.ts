@@ -2,16 +2,19 @@
 import { flushCompileCache } from 'node:module';
 import type { Logger } from 'pino';
 
-import { withId } from '../server/cluster/auto-id.ts';
+import { type NodeConfig, withId } from '../server/cluster/auto-id.ts';
+import type { ConfigFile } from '../server/config-file.ts';
 import type { Config } from '../server/config.ts';
 import { newLogger } from '../server/log.ts';
 import { startServer } from '../server/server.ts';
+import { NodeTls } from '../server/tls/node-tls.ts';
 import { VERSION } from '../server/version.ts';
 import type { HostPort } from '../server/addresses.ts';
 import { warningsOf } from '../server/config-checks.ts';
 import { unknownVariables } from '../server/read-config.ts';
 import { optimizeSooner } from './compiler-flags.ts';
 import { exit, finishFileOperations } from './exit.ts';
+import { acceptFile } from './serve-file.ts';
 import { notifySystemd } from './systemd.ts';
 import { URL_VARIABLE } from './target/defaults.ts';
 import { note } from './visible.ts';
@@ -25,17 +28,15 @@ const SIGNAL_DEBOUNCE_MS = 500;
 /**
  * Starts the node and keeps it running. The process exits with 0 after a signal, and with 1 after a failure.
  */
-export async function serve(given: Config): Promise<void> {
-  const config = await withId(given);
-  const log = newLogger(config);
+export async function serve(given: Config, file?: ConfigFile): Promise<void> {
+  const named = await withId(given);
+  const log = newLogger(named);
+  const config = reviewed(named, file, log);
   process.on('uncaughtException', (error) => {
     // Only the log on disk matters, and it is always valid. So exiting here is safe, and continuing is not.
     log.fatal({ err: error }, `stopping after an unexpected failure: ${error.message}`);
     exit(1);
   });
-  // The other subcommands read that variable.
-  const variables = { ...process.env, [URL_VARIABLE]: '' };
-  for (const warning of [...unknownVariables(variables), ...warningsOf(config)]) log.warn(warning);
 
   // Set up before the node starts, so that a signal also interrupts startup.
   const stopRequested = stopSignal(log);
@@ -60,6 +61,23 @@ export async function serve(given: Config): Promise<void> {
   log.info('stopped');
   await finishFileOperations();
   end(log, 0);
+}
+
+/** `--check`: makes the checks of a start that need neither the ports, the log nor other nodes. */
+export async function checkSettings(config: Config, file?: ConfigFile): Promise<void> {
+  const log = newLogger({ ...config, logLevel: 'info', logFormat: 'text' });
+  await NodeTls.open(reviewed(config, file, log), log);
+  log.info(file === undefined ? 'the settings are valid' : `${file.path} is valid`);
+  end(log, 0);
+}
+
+/** Logs the warnings about the settings, and adds what the file declares. */
+function reviewed(config: NodeConfig, file: ConfigFile | undefined, log: Logger): NodeConfig {
+  const declarations = file && acceptFile(file, config, log);
+  // The other subcommands read that variable.
+  const variables = { ...process.env, [URL_VARIABLE]: '' };
+  for (const warning of [...unknownVariables(variables), ...warningsOf(config)]) log.warn(warning);
+  return { ...config, declarations };
 }
 
 /**

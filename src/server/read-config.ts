@@ -1,11 +1,14 @@
 /**
- * Reads the settings in the table of `config.ts` from flags and environment variables.
+ * Reads the settings in the table of `config.ts` from flags, environment variables and a configuration file.
  *
- * A flag overrides a variable, and a variable overrides the default. A secret may also be read from a file,
+ * A flag overrides a variable, which overrides the configuration file. A secret may also be read from a file,
  * named by the variable with the suffix `_FILE`, because containers provide secrets as files.
  */
 import { settingMistake } from '../formats/typing-mistakes.ts';
-import { CommonSubsequence } from '../store/base/common-subsequence.ts';
+import { type ConfigFile, DIRECTIVES, type FileValue } from './config-file.ts';
+import { whyUnreadable } from './config-lines.ts';
+import { adviceOn } from './config-redis.ts';
+import { mostSimilar } from './similar-name.ts';
 import { readSecretFile } from './secret-text.ts';
 import { PORT_MAX, portOf } from './addresses.ts';
 import { ConfigError, InvalidValue, readFlag, readPath } from './config-values.ts';
@@ -28,6 +31,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 export function readConfig(
   flags: Readonly<Partial<Record<keyof Config, string | true>>>,
   environment: Environment,
+  file?: ConfigFile,
 ): Config {
   const names = Object.keys(SETTINGS) as (keyof Config)[];
   // A setting without a default is `null` unless it is specified. The defaults of `httpUrl` and `httpPort`
@@ -37,7 +41,7 @@ export function readConfig(
     const setting: Setting<unknown> = SETTINGS[name];
     const { defaultWith } = setting;
     const row = defaultWith?.applies(given as Config) ? { ...setting, default: defaultWith.value } : setting;
-    given[name] = readSetting(row, flags[name], environment);
+    given[name] = readSetting(row, flags[name], environment, file);
   }
   const read = given as Omit<Config, 'httpPort'> & { readonly httpPort: number | null };
   const httpUrl = read.httpUrl ?? read.peers?.find(({ id }) => id === read.id)?.url ?? null;
@@ -51,8 +55,9 @@ export function readOne<Name extends keyof Config>(
   name: Name,
   flag: string | true | undefined,
   environment: Environment,
+  file?: ConfigFile,
 ): NonNullable<Config[Name]> | null {
-  return readSetting(SETTINGS[name], flag, environment);
+  return readSetting(SETTINGS[name], flag, environment, file);
 }
 
 function defaultHttpPort(port: number, httpUrl: string | null): number {
@@ -70,20 +75,34 @@ function readSetting<Value>(
   setting: Setting<Value>,
   flag: string | true | undefined,
   environment: Environment,
+  file: ConfigFile | undefined,
 ): Value | null {
   const given =
     flag === undefined
       ? fromEnvironment(setting, environment)
       : { from: `--${setting.flag}`, text: String(flag) };
-  const found =
-    given ?? (setting.default === undefined ? null : { from: 'the default', text: setting.default });
-  if (found === null) return null;
-  if (setting.secret !== true) return readFlag(found.from, found.text, setting.read);
+  if (given !== null)
+    return (setting.secret === true ? readWithoutEcho : readFlag)(given.from, given.text, setting.read);
+  const line = file?.values.get(setting.flag);
+  if (line !== undefined) return readWithoutEcho(line.from, textOf(line), setting.read);
+  return setting.default === undefined ? null : setting.read(setting.default);
+}
+
+/** Like `readFlag`, for a value that may be a secret, or a URL with one. */
+function readWithoutEcho<Value>(from: string, text: string, read: (text: string) => Value): Value {
   try {
-    return setting.read(found.text);
+    return read(text);
   } catch (error) {
     if (!(error instanceof InvalidValue)) throw error;
-    throw new ConfigError(`${found.from}: the value ${error.message}`);
+    throw new ConfigError(`${from}: the value ${error.message.replace(/the part ".*"/, 'a part')}`);
+  }
+}
+
+function textOf({ from, text, isSecretFile }: FileValue): string {
+  try {
+    return isSecretFile ? readSecretFile(text).trim() : text;
+  } catch (error) {
+    throw new ConfigError(`${from} ${whyUnreadable(error)}`);
   }
 }
 
@@ -122,32 +141,18 @@ function variableIn(environment: Environment, variable: string): string {
 
 /** Returns warnings about `KVORUM_` variables that match no setting and are most likely misspelt. */
 export function unknownVariables(environment: Environment): string[] {
-  const known = Object.values(SETTINGS).flatMap((setting) => {
-    const variable = variableOf(setting);
-    return setting.secret === true ? [variable, `${variable}_FILE`] : [variable];
-  });
+  const spell = (flag: string): string => variableOf({ flag });
+  const flags = [...DIRECTIVES.keys()];
+  const known = flags.map(spell);
   return Object.entries(environment).flatMap(([name, text = '']) => {
     if (!name.toUpperCase().startsWith(VARIABLE_PREFIX) || known.includes(name)) return [];
     if (text === '' || isSetByKubernetes(name, text)) return [];
-    const similar = mostSimilar(name.toUpperCase(), known);
-    const remedy = similar === null ? 'see docs/reference/configuration.md' : `did you mean ${similar}?`;
-    return [`${name} is not a setting and is ignored; ${remedy}`];
+    const flag = name.slice(VARIABLE_PREFIX.length).toLowerCase().replaceAll('_', '-');
+    const similar = mostSimilar(flag, flags);
+    const remedy =
+      similar === null ? 'see docs/reference/configuration.md' : `did you mean ${spell(similar)}?`;
+    return [`${name} is not a setting and is ignored; ${adviceOn(flag, spell) ?? remedy}`];
   });
-}
-
-/**
- * Returns the name that has the most characters in common with `name`, in order; `null` when these are less
- * than three in four.
- */
-function mostSimilar(name: string, known: readonly string[]): string | null {
-  const own = name.slice(VARIABLE_PREFIX.length);
-  let [best, most]: [string | null, number] = [null, 0.75];
-  for (const candidate of known) {
-    const other = candidate.slice(VARIABLE_PREFIX.length);
-    const similarity = (2 * new CommonSubsequence(own, other).length) / (own.length + other.length);
-    if (similarity >= most) [best, most] = [candidate, similarity];
-  }
-  return best;
 }
 
 /**

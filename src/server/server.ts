@@ -294,6 +294,12 @@ class Server {
     meter.onProgress = driver.whileBusy;
     meter.onStepLimit = driver.activity.stopped;
     this.#users.attach(driver);
+    driver.events.watch({
+      caughtUp: () => {
+        for (const warning of this.#config.declarations?.differences(store, this.#users) ?? [])
+          this.#logger.warn(warning);
+      },
+    });
     this.#history = api.attach(driver, store, wal.identity.clusterId);
     this.#history.onWatched = () => notes.noteWatcher();
     // Existing data without the note may have watchers, which need the changes that the log replays.
@@ -620,6 +626,7 @@ class Server {
         heartbeatMs,
         leaderPriority: this.#config.leaderPriority,
         databases,
+        initialCalls: this.#config.declarations?.calls ?? [],
         snapshotEntries,
         snapshotBytes,
         fsync,
@@ -688,6 +695,7 @@ class Server {
       followerReads,
       relaxedOrder: this.#config.relaxedOrder,
       clusterEnabled: this.#config.clusterEnabled,
+      hasUsersInFile: this.#config.declarations?.hasUsers === true,
       router,
       lockWaits: new LockWaits({
         engine,

@@ -31,7 +31,7 @@ import { systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import { type Login, LoginQueue } from './login-queue.ts';
 import { DenialLogger } from './denial-logger.ts';
-import { FORMAT_OF } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 import { ERRORS, errorText, noDatabasesAt, userTooLarge } from '../errors.ts';
 
 type UsersEngine = Pick<Engine, 'store' | 'caughtUp' | 'events'> & { readonly versionRises?: boolean };
@@ -227,7 +227,7 @@ export class Users {
     if (bytes > USER_BYTES_MAX) return userTooLarge(bytes, USER_BYTES_MAX);
     const merged = mergeSelectors(added);
     if (typeof merged === 'string') return merged;
-    const version = this.#engine?.store.format ?? 0;
+    const version = this.#engine?.store.format ?? FORMAT_MAX;
     if (version < FORMAT_OF.databases && merged.some(namesDatabases))
       return this.#engine?.versionRises === true ? errorText(ERRORS.versionRises) : noDatabasesAt(version);
     const isInitial = kept === undefined && name === DEFAULT_USER;

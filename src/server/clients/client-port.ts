@@ -94,6 +94,8 @@ export interface ClientPortOptions {
   readonly relaxedOrder?: boolean;
   /** See {@link PortSettings.clusterEnabled}. */
   readonly clusterEnabled?: boolean;
+  /** See {@link PortSettings.hasUsersInFile}. */
+  readonly hasUsersInFile?: boolean;
   readonly logger: Logger;
   /** Called when a client has asked this node to shut down. */
   readonly onShutDown?: () => void;
@@ -150,6 +152,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       unknownOutcome = 'error',
       relaxedOrder = false,
       clusterEnabled = true,
+      hasUsersInFile = false,
       tls = null,
       bursts = new AcceptBursts(),
     } = options;
@@ -187,6 +190,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       unknownOutcome,
       relaxedOrder,
       clusterEnabled,
+      hasUsersInFile,
     };
     this.statistics = {
       startedAt: this.monotonic(),

@@ -17,6 +17,7 @@ import { readClaim, readIdentity } from '../../wal/identity.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import type { Config } from '../config.ts';
 import { isAutoId } from '../config-checks.ts';
+import type { Declarations } from './declarations.ts';
 
 const RANDOM_BYTES = 4;
 /** Leaves space for the random suffix within the 64-character limit of an id. */
@@ -26,6 +27,8 @@ const PLACE_CHARS_MAX = 55;
 export interface NodeConfig extends Config {
   /** With `--id auto`: the name of this node's entry in `--peers`. */
   readonly place?: NodeId;
+  /** Missing without a configuration file. */
+  readonly declarations?: Declarations | undefined;
 }
 
 /** Replaces `auto` with the id stored in the data directory, or with a new one. Writes nothing. */

@@ -114,10 +114,16 @@ export const aclCommands: readonly LocalCommand[] = [
         ...administrative,
         name: 'load',
         arity: 2,
-        summary: 'Returns OK: there is no ACL file; users are in the log and known to all nodes.',
+        summary:
+          'Loads nothing, because users are in the log; fails if the configuration file declares users.',
         differs: NOTHING,
         complexity: 'O(1)',
-        run: (_session, _args, reply) => reply.ok(),
+        run({ port }, _args, reply) {
+          // The operator must not believe that an edit of the file has taken effect.
+          if (port.settings.hasUsersInFile)
+            rejectWith('ERR a file sets up only the users of a new cluster; use ACL SETUSER or ACL DELUSER');
+          reply.ok();
+        },
       },
       {
         ...administrative,

@@ -180,6 +180,8 @@ export interface PortSettings {
   readonly relaxedOrder: boolean;
   /** Whether applications may see that the node is part of a cluster. */
   readonly clusterEnabled: boolean;
+  /** Whether the node's configuration file declares users. */
+  readonly hasUsersInFile: boolean;
   readonly maxClients: number;
   readonly maxRequestBytes: number;
 }

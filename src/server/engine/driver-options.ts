@@ -1,6 +1,7 @@
 /** The settings and dependencies of the driver. */
 import type { Node } from '../../raft/node.ts';
 import type { Effect, Entry, Event, GroupId, Recovered } from '../../raft/types.ts';
+import type { Call } from '../../store/command.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { MembersOptions } from '../health/members.ts';
 import type { ClusterVersionOptions } from '../health/upgrade.ts';
@@ -30,6 +31,8 @@ export interface DriverOptions
   readonly leaderPriority?: number;
   /** Missing: 1. */
   readonly databases?: number;
+  /** The writes that a new cluster begins with: see `cluster/declarations.ts`. */
+  readonly initialCalls?: readonly Call[];
   /** How members compare their data; without it they don't. */
   readonly compare?: Pick<ReplicaCheckOptions, 'everyMs' | 'ask'>;
   readonly fsync: NodeStatus['fsync'];

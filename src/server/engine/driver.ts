@@ -209,8 +209,11 @@ export class Driver implements Engine {
         isLeading: () => this.leading && !this.isStuck,
         asksForReads: () => this.leading && !this.onlyVoter,
         entryFormat: () => this.#version.entryFormat,
+        initialCalls: () =>
+          this.#lacksInitialCalls && this.leading && this.#knowsUsers ? options.initialCalls : undefined,
         // While the disk is full, batched requests are not held back: the core rejects them.
-        isDiskBusy: () => (this.#diskBusy || !this.#knowsUsers) && !this.diskSpace.outage,
+        isDiskBusy: () =>
+          (this.#diskBusy || !this.#knowsUsers || this.#awaitsFormat) && !this.diskSpace.outage,
         isDiskFull: () => this.diskSpace.outage,
         propose: (batch, payload, freesSpace) => {
           if (this.isStuck) this.#requests.rejected(batch, 'notLeader');
@@ -350,7 +353,8 @@ export class Driver implements Engine {
     if (this.#catchUp !== 'to ask' || this.#node.leader === null) return;
     this.#catchUp = 'asked';
     submitNoop(this, 'read', (ok) => {
-      this.#catchUp = !ok || this.#options.awaitsShards?.() === true ? 'to ask' : 'done';
+      const isEarly = !ok || this.#lacksInitialCalls || this.#options.awaitsShards?.() === true;
+      this.#catchUp = isEarly ? 'to ask' : 'done';
       if (this.caughtUp) this.events.caughtUp();
       else this.#ticker.tickBy(0);
     });
@@ -519,6 +523,16 @@ export class Driver implements Engine {
     if (role.name !== 'leader') return true;
     // Entries before a pending skip record (see `rescue/skip-records.ts`) may not have been applied yet.
     return appliedIndex >= role.noopIndex && this.#rescue.records.pending.length === 0;
+  }
+
+  /** Only a batch advances the log's time, so a time of 0 shows that none has been applied. */
+  get #lacksInitialCalls(): boolean {
+    return this.store.time === 0 && (this.#options.initialCalls?.length ?? 0) > 0;
+  }
+
+  /** The initial writes may need the newest format, which the members have yet to confirm. */
+  get #awaitsFormat(): boolean {
+    return this.#lacksInitialCalls && this.#version.rises && this.#version.entryFormat === this.store.format;
   }
 
   get caughtUp(): boolean {

@@ -1,6 +1,6 @@
 /**
  * The settings that CONFIG SET changes. They are replicated: a change on one node applies to all, survives
- * failovers and is part of snapshots, so there is no configuration file to rewrite. Per-node settings are
+ * failovers and is part of snapshots, so no configuration file is rewritten. Per-node settings are
  * specified when the node starts.
  */
 import { parseInteger } from '../base/integer.ts';

@@ -1,4 +1,5 @@
 /** The dependencies of `write-batcher.ts` and `read-queue.ts`. */
+import type { Call } from '../../../store/command.ts';
 import type { StateMachine } from '../../../store/state-machine.ts';
 import type { Activity } from '../../activity/activity.ts';
 import type { Clock } from '../../clock.ts';
@@ -21,6 +22,8 @@ export interface Proposer {
   isDiskFull(): boolean;
   /** The format of the next entry, which all members can read. */
   entryFormat(): number;
+  /** The writes that the next entry begins with, if it is the first batch of the log. */
+  initialCalls?(): readonly Call[] | undefined;
   /** The driver calls `Requests.proposed` or `Requests.rejected` within this call. */
   propose(id: number, payload: Uint8Array, freesSpace: boolean): void;
   /** The driver responds with `Requests.readsReady` or `Requests.readsFailed`. */

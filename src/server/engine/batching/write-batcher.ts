@@ -176,10 +176,11 @@ export class WriteBatcher {
     this.#context.scheduleFlush();
   }
 
-  /** Whether an entry is needed to expire or evict keys, raise the cluster version or set the databases. */
+  /** Whether an entry is needed to expire or evict keys, or to set up the cluster or its version. */
   needsUpkeep(now: number): boolean {
     const { store, proposer, admission } = this.#context;
     if (store.format < FORMAT_MAX && proposer.entryFormat() > store.format) return true;
+    if (proposer.initialCalls?.() !== undefined) return true;
     if (store.format >= FORMAT_OF.databases && this.#newDatabases !== 0) return true;
     return store.hasDue(now) || admission.eviction.due;
   }
@@ -257,6 +258,9 @@ export class WriteBatcher {
   #shouldWait(): boolean {
     const { proposer, clock, scheduleFlush } = this.#context;
     if (proposer.isDiskBusy() || this.#isLingering()) return true;
+    // The initial writes must not be proposed twice.
+    if (proposer.initialCalls?.() !== undefined && this.#proposing.size + this.#inFlight.length > 0)
+      return true;
     if (!proposer.isDiskFull() && this.#inFlight.some((batch) => batch.isBarrier)) return true;
     const now = clock.monotonic();
     const canGrow = this.#queued[0]?.isBarrier !== true;
@@ -332,6 +336,9 @@ export class WriteBatcher {
     const count = format >= FORMAT_OF.databases ? this.#newDatabases : 0;
     if (format < FORMAT_OF.databases)
       requests.forEach((request, at) => (requests[at] = inOneDatabase(request)));
+    const initial = proposer.initialCalls?.();
+    if (initial !== undefined)
+      for (const call of initial) upkeep.push({ kind: 'command', once: null, ...call });
     const tick = proposer.isLeading() ? this.leaseClock.nextTick() : null;
     if (tick !== null) upkeep.push({ kind: 'command', once: null, command: tick.command, args: tick.args });
     const allowance = requests.length === 0 ? null : eviction.allowance();

@@ -1,0 +1,229 @@
+/**
+ * Sorts the directives of a configuration file into the settings of this node, which `read-config.ts` parses,
+ * and the replicated settings and users, for `cluster/declarations.ts`. Of two lines for one setting, the later
+ * counts.
+ */
+import { globSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { isUrl } from '../backup/location.ts';
+import { isAddress, pathMistake } from '../formats/typing-mistakes.ts';
+import { splitWords } from '../store/base/split-words.ts';
+import { type Setting as ReplicatedSetting, settings } from '../store/replicated/settings.ts';
+import { type Line, linesOf } from './config-lines.ts';
+import {
+  hostAmong,
+  isIgnored,
+  modernName,
+  NO_CLIENT_CERTIFICATES,
+  REDIS_LOG_LEVELS,
+  RENAMED,
+} from './config-redis.ts';
+import { ConfigError, InvalidValue, readBackupTarget, readPath } from './config-values.ts';
+import { type Setting, SETTINGS } from './config.ts';
+import { mostSimilar } from './similar-name.ts';
+
+/** The unparsed value of a node's setting. */
+export interface FileValue {
+  /** The line and the directive, for messages. */
+  readonly from: string;
+  readonly text: string;
+  /** Whether `text` is the path of a file with the secret. */
+  readonly isSecretFile: boolean;
+}
+
+/** The replicated state that a file declares, by name. */
+export interface Declared {
+  readonly settings: ReadonlyMap<string, { readonly place: string; readonly value: string }>;
+  readonly users: ReadonlyMap<string, { readonly place: string; readonly rules: readonly string[] }>;
+}
+
+export interface ConfigFile extends Declared {
+  readonly path: string;
+  /** By flag. */
+  readonly values: ReadonlyMap<string, FileValue>;
+  /** The directives without an effect, with their values. */
+  readonly ignored: ReadonlyMap<string, string>;
+  readonly warnings: readonly string[];
+}
+
+interface Directive {
+  readonly place: string;
+  readonly name: string;
+  /** Byte strings. */
+  readonly words: readonly string[];
+  /** The directory of the file that has the line. */
+  readonly folder: string;
+}
+
+/** The settings of a node by directive. As with the variables, a secret has a second one for its file. */
+export const DIRECTIVES: ReadonlyMap<string, Setting<unknown>> = new Map(
+  Object.values<Setting<unknown>>(SETTINGS).flatMap((setting) =>
+    [setting.flag, ...(setting.secret ? [`${setting.flag}-file`] : [])].map(
+      (name) => [name, setting] as const,
+    ),
+  ),
+);
+
+const PROBLEMS_SHOWN_MAX = 20;
+
+/** Throws a {@link ConfigError} with one line for each directive that can't be used. */
+export function readConfigFile(path: string): ConfigFile {
+  return new FileReader(path);
+}
+
+class FileReader implements ConfigFile {
+  readonly path: string;
+  readonly values = new Map<string, FileValue>();
+  readonly settings = new Map<string, { place: string; value: string }>();
+  readonly users = new Map<string, { place: string; rules: string[] }>();
+  readonly ignored = new Map<string, string>();
+  readonly warnings: string[] = [];
+  readonly #directives: Directive[] = [];
+  readonly #problems: string[] = [];
+  /** Redis makes `dir` its working directory, so the paths in its directives are relative to that. */
+  #redisDirectory = '.';
+
+  constructor(path: string) {
+    this.path = path;
+    this.#attempt(`the configuration file ${path}`, () => this.#collect(path, []));
+    for (const each of this.#directives)
+      this.#attempt(`${each.place}: ${each.name}`, () => this.#apply(each));
+    const certificate = this.#last('tls-cert-file');
+    if (certificate !== undefined && this.values.has('tls-cert') && !this.#last('tls-auth-clients'))
+      this.#problems.push(
+        `${certificate.place}: Redis assumes "tls-auth-clients yes", but ${NO_CLIENT_CERTIFICATES}`,
+      );
+    if (this.#problems.length > 0)
+      throw new ConfigError(this.#problems.slice(0, PROBLEMS_SHOWN_MAX).join('\n'));
+  }
+
+  #attempt(subject: string, step: () => void): void {
+    try {
+      step();
+    } catch (error) {
+      if (!(error instanceof InvalidValue)) throw error;
+      this.#problems.push(`${subject} ${error.message}`);
+    }
+  }
+
+  #last(name: string): Directive | undefined {
+    return this.#directives.findLast((each) => each.name === name);
+  }
+
+  /** Lists the directives of a file and of those that it includes. `outer`: the files that include it. */
+  #collect(path: string, outer: readonly string[]): void {
+    if (outer.includes(resolve(path))) throw new InvalidValue('makes a file include itself; remove it');
+    for (const { place, text } of linesOf(path)) {
+      const [first, ...words] = splitWords(text) ?? [];
+      if (first === undefined) {
+        this.#problems.push(`${place}: the quotes do not match; close each one, and put a space after it`);
+        continue;
+      }
+      const name = modernName(first.toLowerCase());
+      if (name === 'dir') this.#redisDirectory = pathIn(this.#redisDirectory, decoded(words[0] ?? ''));
+      if (name !== 'include') this.#directives.push({ place, name, words, folder: dirname(path) });
+      else
+        this.#attempt(`${place}: include`, () => {
+          const pattern = single(words);
+          const paths = /[*?[]/.test(pattern)
+            ? globSync(pattern, { cwd: this.#redisDirectory }).sort()
+            : [pattern];
+          if (paths.length === 0) this.warnings.push(`${place}: include matches no file`);
+          for (const each of paths)
+            this.#collect(resolve(this.#redisDirectory, each), [...outer, resolve(path)]);
+        });
+    }
+  }
+
+  #apply(directive: Directive): void {
+    const { place, name, words } = directive;
+    const own = DIRECTIVES.get(RENAMED.get(name) ?? name);
+    const replicated = settings.get(name);
+    const value = decoded(words.join(' '));
+    if (isIgnored(name, value)) this.ignored.set(name, value);
+    else if (own !== undefined) this.#setOwn(directive, own);
+    else if (replicated !== undefined) this.#setReplicated(directive, replicated);
+    else if (name === 'user') this.#addUser(place, words);
+    else if (name !== 'aclfile')
+      this.#problems.push(`${place}: the directive is not known; ${remedyFor(name)}`);
+    else if (single(words) !== '' && directive === this.#last(name))
+      for (const line of linesOf(resolve(this.#redisDirectory, value))) this.#addAclLine(line);
+  }
+
+  #setOwn(directive: Directive, { flag, read, secret }: Setting<unknown>): void {
+    const { place, name, folder } = directive;
+    const isOfRedis = RENAMED.has(name);
+    const isSecretFile = secret === true && name === `${flag}-file`;
+    let text = this.#textOf(directive);
+    // That is how Redis turns these settings off.
+    if (name === 'tls-port' ? text === '0' : isOfRedis && name !== 'dir' && text === '')
+      return void this.values.delete(flag);
+    if (name === 'dir') text = this.#redisDirectory;
+    else if (isSecretFile || read === readPath || read === readBackupTarget)
+      text = pathIn(isOfRedis ? this.#redisDirectory : folder, text);
+    this.values.set(flag, { from: `${place}: ${name}`, text, isSecretFile });
+  }
+
+  #textOf({ place, name, words }: Directive): string {
+    if (name === 'loglevel') return REDIS_LOG_LEVELS.get(single(words).toLowerCase()) ?? single(words);
+    if (name !== 'bind' || words.length === 0 || words.some(isComment)) return single(words);
+    const addresses = words.flatMap((word) => word.split(' '));
+    const host = hostAmong(addresses);
+    // A leading "-" marks an address as optional.
+    if (addresses.filter((address) => !address.startsWith('-')).length > 1)
+      this.warnings.push(`${place}: a node binds one address, so only ${host} counts`);
+    return host;
+  }
+
+  #setReplicated({ place, name, words }: Directive, { parse }: ReplicatedSetting): void {
+    const parsed = parse(single(words));
+    if ('problem' in parsed) throw new InvalidValue(`is not valid: ${parsed.problem}`);
+    this.settings.set(name, { place, value: parsed.value });
+  }
+
+  #addAclLine({ place, text }: Line): void {
+    // Quotes are ordinary characters in an ACL file.
+    const [keyword = '', ...words] = text.match(/[^ \t]+/g) ?? [];
+    if (keyword.toLowerCase() !== 'user') this.#problems.push(`${place}: the line must begin with "user"`);
+    else this.#attempt(`${place}: user`, () => this.#addUser(place, words));
+  }
+
+  #addUser(place: string, [name, ...rules]: readonly string[]): void {
+    if (name === undefined) throw new InvalidValue('needs a name');
+    const earlier = this.users.get(name);
+    if (earlier !== undefined) throw new InvalidValue(`is also declared at ${earlier.place}; keep one line`);
+    this.users.set(name, { place, rules });
+  }
+}
+
+function single(words: readonly string[]): string {
+  const [value, ...others] = words;
+  if (value === undefined) throw new InvalidValue('needs a value; a switch takes yes or no');
+  if (others.some(isComment))
+    throw new InvalidValue('ends with a comment; move the comment to a line of its own');
+  if (others.length > 0)
+    throw new InvalidValue('takes one value; omit any "=", and quote a value with spaces');
+  return decoded(value);
+}
+
+function isComment(word: string): boolean {
+  return word.startsWith('#');
+}
+
+function decoded(bytes: string): string {
+  return Buffer.from(bytes, 'latin1').toString();
+}
+
+/** Leaves what is not a proper path as it is, for the parser of the setting to judge. */
+function pathIn(folder: string, text: string): string {
+  const isPath = text !== '' && !isUrl(text) && !isAddress(text) && pathMistake(text) === null;
+  return isPath ? resolve(folder, text) : text;
+}
+
+function remedyFor(name: string): string {
+  const known = [...DIRECTIVES.keys(), ...RENAMED.keys(), ...settings.keys(), 'aclfile', 'include', 'user'];
+  const similar = mostSimilar(name.replace(/[=:].*/, ''), known);
+  return similar === null
+    ? 'see docs/operations/configuration-file.md'
+    : `did you mean "${similar} <value>"?`;
+}

@@ -1,0 +1,48 @@
+/**
+ * Reads files in the syntax of `redis.conf` and `users.acl`. Any word of a wrong line may be a secret, so
+ * messages name the line and never quote it.
+ */
+import { readFileSync, statSync } from 'node:fs';
+import { encodingIn, utf8Of } from '../formats/text.ts';
+import { InvalidValue } from './config-values.ts';
+
+/** The users of a file must fit into one log entry. */
+const FILE_MIB_MAX = 1;
+/** Concatenated files have a byte order mark in the middle. */
+const INDENT = /^(?:\xef\xbb\xbf|[ \t])+/;
+
+export interface Line {
+  /** `path:number`. */
+  readonly place: string;
+  /** A byte string, because passwords and key patterns need not be UTF-8. */
+  readonly text: string;
+}
+
+/** Returns the lines that are neither empty nor comments. Throws an {@link InvalidValue}. */
+export function linesOf(path: string): Line[] {
+  const bytes = contentOf(path);
+  const encoding = encodingIn(bytes) ?? 'utf-8';
+  const content =
+    encoding === 'utf-8' ? bytes.toString('latin1') : utf8Of(new TextDecoder(encoding).decode(bytes));
+  if (content.includes('\0')) throw new InvalidValue('is not a text file; to load data, use kvorum import');
+  return content
+    .split(/\r\n?|\n/)
+    .map((text, at) => ({ place: `${path}:${at + 1}`, text: text.replace(INDENT, '') }))
+    .filter(({ text }) => text !== '' && !text.startsWith('#'));
+}
+
+function contentOf(path: string): Buffer {
+  try {
+    const stats = statSync(path);
+    // A pipe would be empty after the node has replaced its process.
+    if (stats.isFile() && stats.size <= FILE_MIB_MAX * 2 ** 20) return readFileSync(path);
+  } catch (error) {
+    throw new InvalidValue(whyUnreadable(error));
+  }
+  throw new InvalidValue(`is not a regular file of at most ${FILE_MIB_MAX} MiB`);
+}
+
+/** Describes a failed read without the path. */
+export function whyUnreadable(error: unknown): string {
+  return `can't be read (${(error as NodeJS.ErrnoException).code}); check its path and its permissions`;
+}
