@@ -100,7 +100,7 @@ function readWithoutEcho<Value>(from: string, text: string, read: (text: string)
 
 function textOf({ from, text, isSecretFile }: FileValue): string {
   try {
-    return isSecretFile ? readSecretFile(text).trim() : text;
+    return isSecretFile ? readSecretFile(text) : text;
   } catch (error) {
     throw new ConfigError(`${from} ${whyUnreadable(error)}`);
   }
@@ -123,7 +123,7 @@ function fromEnvironment(
   const from = `${variable}_FILE`;
   readFlag(from, file, readPath);
   try {
-    return { from, text: readSecretFile(file).trim() };
+    return { from, text: readSecretFile(file) };
   } catch (error) {
     throw new ConfigError(`${from}: ${JSON.stringify(file)} can't be read (${String(error)})`);
   }

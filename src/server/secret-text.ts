@@ -9,10 +9,11 @@ const WRAP_CHARS_MIN = 60;
 /** A full line of `xxd -p`, of `openssl base64` and of `base64`. `openssl rand -hex` does not wrap. */
 const FULL_LINE = /^(?:[\da-f]{60}|(?![\da-f]+$)(?:[a-z\d+/]{64}|[a-z\d+/]{76}))$/i;
 
-/** Returns the text of a file in UTF-8 or UTF-16, without its byte order mark. */
-export function readSecretFile(file: string): string {
+/** Returns the secret in a file of UTF-8 or UTF-16. `keepsSpaces`: removes only the final line ends. */
+export function readSecretFile(file: string, keepsSpaces = false): string {
   const bytes = readFileSync(file);
-  return new TextDecoder(encodingIn(bytes) ?? 'utf-8').decode(bytes);
+  const text = new TextDecoder(encodingIn(bytes) ?? 'utf-8').decode(bytes);
+  return keepsSpaces ? text.replace(/[\r\n]+$/, '') : text.trim();
 }
 
 /** Whether the lines of a text look like one long secret that was wrapped, rather than one secret each. */

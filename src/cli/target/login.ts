@@ -57,7 +57,7 @@ export class Login implements Credentials {
   /** Unlike the `--password` of a node, the password of a user may contain any character. */
   #readPassword(): string | null {
     const { password, passwordFile } = this.#flags;
-    if (passwordFile !== undefined) return passwordIn(passwordFile);
+    if (passwordFile !== undefined) return passwordIn(passwordFile, this.user);
     const variable = process.env[variableOf(SETTINGS.password)];
     const found = password ?? this.#url.password ?? (variable || readOne('password', undefined, process.env));
     // An empty variable logs in a user that has `nopass`.
@@ -65,9 +65,10 @@ export class Login implements Credentials {
   }
 }
 
-function passwordIn(file: string): string {
+/** The file of `default` may be the one that the nodes were started with, so it is read as they read it. */
+function passwordIn(file: string, user: string): string {
   try {
-    return readSecretFile(file).replace(/[\r\n]+$/, '');
+    return readSecretFile(file, user !== 'default');
   } catch (error) {
     throw new CommandError(`--password-file: ${messageOf(error)}`);
   }
