@@ -68,10 +68,7 @@ executable, and defaults to the container's limit in a container. Data may fill 
 - A node does not start in a container or on a machine with less than 96 MiB, or with a heap below 32 MiB.
 - A cluster rejects a new node that has too little memory for the data.
 - A node that is started with less memory than its data needs exits with code 1 and reports the required \`--memory\`. Its directory is not
-  modified. Below \`512mb\`, V8 may abort it first with "heap out of memory", if its log has large batches of 50 to 130 kB values.
-- Values of 50 to 130 kB leave up to a third of V8's pages unused, and a leader sees only its own page usage. If you store many such values, set
-  \`maxmemory\` to two thirds of the limit when keys are evicted, the nodes differ in \`--memory\`, or single requests write megabytes. Otherwise
-  V8 can abort a node.
+  modified.
 
 ## Secrets
 
@@ -119,7 +116,7 @@ a page tries to change the cluster, or to [read or write keys](../guides/http.md
 
 | signal | effect |
 |---|---|
-| \`SIGTERM\`, \`SIGINT\` (Ctrl-C) | The node transfers leadership, completes in-flight requests, and exits with code 0. A second signal at least half a second later makes it exit immediately with code 1 |
+| \`SIGTERM\`, \`SIGINT\` (Ctrl-C) | The node transfers leadership, completes in-flight requests, [may take a snapshot](../operations/production.md#restarts-and-catching-up), and exits with code 0. A second signal at least half a second later makes it exit immediately with code 1 |
 | \`SIGHUP\` (a closed terminal) | Ignored, as in Redis |
 
 As process 1 of a container, a node can miss a signal in its first second. If that matters, use \`docker run --init\`, or \`init: true\` in a Compose file.

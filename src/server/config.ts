@@ -498,7 +498,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
   },
   clusterEnabled: {
     flag: 'cluster-enabled',
-    argument: '<yes|no>',
+    argument: '<switch>',
     description:
       'With "no", clients see a single Redis server: the node rejects CLUSTER commands, and reports cluster_enabled:0. Implies --standalone. Replication is not affected.',
     default: 'yes',
