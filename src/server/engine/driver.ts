@@ -210,7 +210,7 @@ export class Driver implements Engine {
         asksForReads: () => this.leading && !this.onlyVoter,
         entryFormat: () => this.#version.entryFormat,
         initialCalls: () =>
-          this.#lacksInitialCalls && this.leading && this.#knowsUsers ? options.initialCalls : undefined,
+          this.lacksInitialCalls && this.leading && this.#knowsUsers ? options.initialCalls : undefined,
         // While the disk is full, batched requests are not held back: the core rejects them.
         isDiskBusy: () =>
           (this.#diskBusy || !this.#knowsUsers || this.#awaitsFormat) && !this.diskSpace.outage,
@@ -353,8 +353,7 @@ export class Driver implements Engine {
     if (this.#catchUp !== 'to ask' || this.#node.leader === null) return;
     this.#catchUp = 'asked';
     submitNoop(this, 'read', (ok) => {
-      const isEarly = !ok || this.#lacksInitialCalls || this.#options.awaitsShards?.() === true;
-      this.#catchUp = isEarly ? 'to ask' : 'done';
+      this.#catchUp = !ok || this.#options.awaitsShards?.() === true ? 'to ask' : 'done';
       if (this.caughtUp) this.events.caughtUp();
       else this.#ticker.tickBy(0);
     });
@@ -526,13 +525,13 @@ export class Driver implements Engine {
   }
 
   /** Only a batch advances the log's time, so a time of 0 shows that none has been applied. */
-  get #lacksInitialCalls(): boolean {
+  get lacksInitialCalls(): boolean {
     return this.store.time === 0 && (this.#options.initialCalls?.length ?? 0) > 0;
   }
 
   /** The initial writes may need the newest format, which the members have yet to confirm. */
   get #awaitsFormat(): boolean {
-    return this.#lacksInitialCalls && this.#version.rises && this.#version.entryFormat === this.store.format;
+    return this.lacksInitialCalls && this.#version.rises && this.#version.entryFormat === this.store.format;
   }
 
   get caughtUp(): boolean {

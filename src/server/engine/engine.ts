@@ -39,6 +39,8 @@ export interface Engine {
    * reports the change.
    */
   readonly caughtUp: boolean;
+  /** Whether a new cluster has yet to get the users and settings that this node's file declares. */
+  readonly lacksInitialCalls?: boolean;
   /**
    * For how long this node may have missed the cluster's changes: its lag (see `apply-lag.ts`), or the time
    * without a leader. Infinite if it will apply no more entries.

@@ -5,10 +5,18 @@ import { type Client, type Lane, NODE_CLIENT } from './request.ts';
 
 /**
  * Sends a request without a command through a lane. `done` is called in its turn, or with false if it was
- * rejected. In the `read` lane, this node has then applied everything acknowledged before the call.
+ * rejected. In the `read` lane, this node has then applied everything acknowledged before the call, and the
+ * initial users of a new cluster.
  */
-export function submitNoop(engine: Pick<Engine, 'submit'>, lane: Lane, done: (ok: boolean) => void): void {
-  const client: Client = { ...NODE_CLIENT, complete: (_request, { kind }) => done(kind === 'replied') };
+export function submitNoop(
+  engine: Pick<Engine, 'submit' | 'lacksInitialCalls'>,
+  lane: Lane,
+  done: (ok: boolean) => void,
+): void {
+  const client: Client = {
+    ...NODE_CLIENT,
+    complete: (_request, { kind }) => done(kind === 'replied' && engine.lacksInitialCalls !== true),
+  };
   engine.submit(lane, { kind: 'text', client, write() {} });
 }
 
