@@ -31,8 +31,8 @@ export function heapFlagGiven(): string | undefined {
 }
 
 /**
- * Whether the command is `serve` without a memory setting or a configuration file. The required Node flags are then known without
- * parsing the command line.
+ * Whether the command is `serve` without a memory setting or a configuration file. The required Node flags
+ * are then known without parsing the command line.
  */
 export function servesWithDefaultMemory({ argv, env }: Pick<NodeJS.Process, 'argv' | 'env'>): boolean {
   const namesMemory = [...argv, ...Object.keys(env)].some((name) => /^(?:--memory|KVORUM_MEMORY)/.test(name));

@@ -68,7 +68,6 @@ export async function checkSettings(config: Config, file?: ConfigFile): Promise<
   const log = newLogger({ ...config, logLevel: 'info', logFormat: 'text' });
   await NodeTls.open(reviewed(config, file, log), log);
   log.info(file === undefined ? 'the settings are valid' : `${file.path} is valid`);
-  end(log, 0);
 }
 
 /** Logs the warnings about the settings, and adds what the file declares. */

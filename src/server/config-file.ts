@@ -1,9 +1,9 @@
 /**
  * Sorts the directives of a configuration file into the settings of this node, which `read-config.ts` parses,
- * and the replicated settings and users, for `cluster/declarations.ts`. Of two lines for one setting, the later
- * counts.
+ * and the replicated settings and users, for `cluster/declarations.ts`. Of two lines for one setting, the
+ * later counts.
  */
-import { globSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { isUrl } from '../backup/location.ts';
 import { isAddress, pathMistake } from '../formats/typing-mistakes.ts';
@@ -85,7 +85,9 @@ class FileReader implements ConfigFile {
 
   constructor(path: string) {
     this.path = path;
-    this.#attempt(`the configuration file ${path}`, () => this.#collect(path, []));
+    // A stray argument may be the second word of an unquoted secret.
+    const shown = path.endsWith('.conf') || existsSync(path) ? path : 'that an argument names';
+    this.#attempt(`the configuration file ${shown}`, () => this.#collect(path, []));
     for (const each of this.#directives)
       this.#attempt(`${each.place}: ${each.name}`, () => this.#apply(each));
     const certificate = this.#last('tls-cert-file');

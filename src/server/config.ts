@@ -1,7 +1,7 @@
 /**
  * All settings of a node in one table: the flag, the variable, how the value is parsed, and the default. The
- * command line, the environment, the configuration file and `docs/reference/configuration.md` all come from this table, so a new
- * setting is one field of {@link Config} and one row of {@link SETTINGS}.
+ * command line, the environment, the configuration file and `docs/reference/configuration.md` all come from
+ * this table, so a new setting is one field of {@link Config} and one row of {@link SETTINGS}.
  *
  * `read-config.ts` reads the settings, `config-values.ts` parses their values, and `config-checks.ts` checks
  * their combinations.

@@ -382,7 +382,9 @@ function latencyStatistics({ engine }: PortContext): Fields {
   });
 }
 
-/** `cluster_enabled` is 1 by default even at a proxy, because the cluster client of redis-py requires that. */
+/**
+ * `cluster_enabled` is 1 by default even at a proxy, because the cluster client of redis-py requires that.
+ */
 function cluster({ shards, settings }: PortContext): Fields {
   const enabled = ['cluster_enabled', Number(settings.clusterEnabled)] as const;
   if (shards?.isSharded !== true) return [enabled];
