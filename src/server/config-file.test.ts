@@ -1,0 +1,130 @@
+import { writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { expect, test } from 'vitest';
+import { temporaryDirectory } from '../../test/support/temporary.ts';
+import { settings } from '../store/replicated/settings.ts';
+import { Declarations } from './cluster/declarations.ts';
+import { catalogue } from './commands/table.ts';
+import { DIRECTIVES, readConfigFile } from './config-file.ts';
+import { isIgnored } from './config-redis.ts';
+import { readConfig, unknownVariables } from './read-config.ts';
+
+/** `HERE` stands for the directory of the files. */
+function load(text: string, others: Record<string, string> = {}) {
+  const folder = temporaryDirectory();
+  for (const [name, content] of Object.entries({ 'a.conf': text, ...others }))
+    writeFileSync(join(folder, name), content.replaceAll('HERE', folder));
+  const file = readConfigFile(join(folder, 'a.conf'));
+  const config = readConfig({}, {}, file);
+  return { folder, file, config, calls: new Declarations(file, config.password, catalogue).calls };
+}
+
+test('a flag overrides a variable, which overrides the last line of the file', () => {
+  const { file } = load('port 1\nmaxclients 1\ndatabases 1\ndatabases 4\npassword y');
+  const variables = { KVORUM_PORT: '2', KVORUM_MAX_CLIENTS: '2', KVORUM_PASSWORD: 'x' };
+  expect(readConfig({ port: '3' }, variables, file)).toMatchObject({
+    port: 3,
+    maxClients: 2,
+    databases: 4,
+    password: 'x',
+  });
+});
+
+test("kvorum's paths start at the file, and Redis's at dir", () => {
+  const own = load('data-dir "dä ta"\nbackup-to ..\npassword-file p', { p: 'sesame \n' });
+  expect(own.config).toMatchObject({
+    dataDir: join(own.folder, 'dä ta'),
+    backupTo: dirname(own.folder),
+    password: 'sesame',
+  });
+  expect(load('dir ./\nbackup-to s3://bucket/x').config).toMatchObject({
+    dataDir: resolve(),
+    backupTo: 's3://bucket/x',
+  });
+  const { file, config } = load('aclfile u\ndir HERE\ninclude *.part', {
+    u: "user a >it's",
+    '1.part': 'port 1',
+    '2.part': 'port 2',
+  });
+  expect(config.port).toBe(2);
+  expect(file.users.get('a')?.rules).toEqual([">it's"]);
+});
+
+test.each([
+  ['appendonly no\nappendfsync no\nsave ""', { fsync: 'always' }],
+  ['protected-mode no', { insecure: false }],
+  ['bind 127.0.0.1 -::1', { host: '127.0.0.1' }],
+  ['bind * -::*\ninsecure yes', { host: '0.0.0.0' }],
+  ['bind 127.0.0.1 10.0.0.1\ninsecure yes', { host: '10.0.0.1' }],
+  ['requirepass a\nrequirepass ""\ntls-port 0\nslaveof NO ONE', { password: null, tlsPort: null }],
+  ['requirepass "#a\\x41"', { password: '#aA' }],
+  ['loglevel WARNING\ncluster-enabled no', { logLevel: 'warn', proxy: true }],
+])('%j gives %j', (text, expected) => {
+  expect(load(text).config).toMatchObject(expected);
+});
+
+test('no setting, and no misspelling of one, is ignored', () => {
+  const names = [...DIRECTIVES.keys(), ...settings.keys()].flatMap((name) => [
+    name,
+    `${name}s`,
+    name.slice(0, -1),
+  ]);
+  expect(names.filter((name) => isIgnored(name, ''))).toEqual(['io-threads']);
+});
+
+test.each([
+  ['rename-command CONFIG sesame', 'deny the command'],
+  ['SLAVEOF sesame 6379', 'use join'],
+  ['min-slaves-to-write 2', 'majority'],
+  ['tls-auth-clients yes', 'does not require certificates'],
+  ['tls-cert-file a.crt', 'does not require certificates'],
+  ['tls-protocols TLSv1.3', 'TLS 1.2'],
+  ['tls-key-file-pass sesame', 'decrypt'],
+  ['bind 10.0.0.1 10.0.0.2', 'keep one'],
+  ['sesame', 'not known'],
+  ['requirepass=sesame', 'did you mean "requirepass'],
+  ['cluster-secrt sesame', 'did you mean "cluster-secret'],
+  ['requirepass open sesame', 'one value'],
+  ['requirepass "open sesame"', 'no spaces'],
+  ['requirepass "sesame', 'quotes'],
+  ['requirepass sesame # old', 'comment'],
+  ['password-file sesame', 'ENOENT'],
+  ['join http://a:sesame@b', 'credentials'],
+  ['peers http://a:sesame@b', 'node id'],
+  ['data-dir ~/sesame', 'only a shell'],
+  ['proxy', 'yes or no'],
+  ['maxmemory sesame', 'memory value'],
+  ['include HERE/a.conf', 'itself'],
+  ['aclfile HERE', 'regular file'],
+  ['user a on sesame', 'rule 2'],
+  ['user a on >open +sesame', 'rule 3'],
+  ['user a <sesame', 'rule 1'],
+  ['user a (>sesame', 'parenthesis'],
+  ['user default on nopass\nrequirepass sesame', 'protect nothing'],
+])('the error for %j has the line and the remedy, and no secret', (line, remedy) => {
+  const loading = () => load(`# first\r\n\r\n${line}`);
+  expect(loading).toThrow(new RegExp(`^(?!.*sesame).*a\\.conf:3: .*${remedy}`, 's'));
+});
+
+test('a stray argument is not shown', () => {
+  expect(() => readConfigFile('sesame')).toThrow(/^(?!.*sesame).*ENOENT/);
+});
+
+test('wrong directives are reported together', () => {
+  expect(() => load('user a\nuser a\nloadmodule x')).toThrow(
+    /:2: user is also declared at .*:1.*\n.*:3: loadmodule/,
+  );
+});
+
+test('only hashes of passwords go into the log', () => {
+  const { calls } = load('requirepass sesame\nuser default on >sesame\nuser a on >sesame db=1');
+  expect(calls).toHaveLength(2);
+  expect(calls.flatMap(({ args }) => args).join()).not.toContain('sesame');
+});
+
+test("variables with Redis's names get the right hint", () => {
+  expect(unknownVariables({ KVORUM_BIND: 'a', KVORUM_MAXMEMORY: '1' })).toEqual([
+    expect.stringContaining('KVORUM_HOST?'),
+    expect.stringContaining('CONFIG SET'),
+  ]);
+});
