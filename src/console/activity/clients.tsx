@@ -9,7 +9,7 @@ import {
 } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
-import { count, counted, duration, size } from '../base/format.ts';
+import { compact, count, counted, duration, size } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Missing, Pending, Search, Select, Table } from '../parts/widgets.tsx';
 
@@ -19,6 +19,8 @@ const ORDERS: Readonly<Record<ClientOrder, string>> = {
   Oldest: 'Oldest first',
   Idlest: 'Longest idle first',
   Largest: 'Largest buffers first',
+  Commands: 'Most commands first',
+  Network: 'Most network bytes first',
 };
 /** The flags of CLIENT LIST that are worth a badge. */
 const STATES: Readonly<Record<string, string>> = {
@@ -79,7 +81,18 @@ export function ClientsPage(): VNode {
             <Table
               name="Clients"
               class="labelled clients"
-              columns={['Client', 'Node', 'User', 'Database', 'Connected', 'Idle', 'Buffers', 'Last command']}
+              columns={[
+                'Client',
+                'Node',
+                'User',
+                'Database',
+                'Connected',
+                'Idle',
+                'Buffers',
+                'Commands',
+                'Network',
+                'Last command',
+              ]}
             >
               {clients.map((client) => (
                 <Client key={`${client.node} ${client.id}`} client={client} />
@@ -108,6 +121,8 @@ function Client({ client }: { client: ClientView & { node: string } }): VNode {
       <td data-label="Connected">{duration(ageMs)}</td>
       <td data-label="Idle">{duration(idleMs)}</td>
       <td data-label="Buffers">{size(bytes)}</td>
+      <td data-label="Commands">{client.commands === undefined ? '–' : compact(client.commands)}</td>
+      <td data-label="Network">{client.networkBytes === undefined ? '–' : size(client.networkBytes)}</td>
       <td data-label="Last command">
         <code>{command === 'NULL' ? '–' : command.replace('|', ' ').toUpperCase()}</code>
         {Object.entries(STATES).map(

@@ -20,7 +20,8 @@ function scaled(value: number, units: Units): string {
 export const count = (value: number): string => WHOLE.format(value);
 export const counted = (value: number, noun: string): string =>
   `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
-export const rate = (perSecond: number): string => `${COMPACT.format(perSecond)}/s`;
+export const compact = (value: number): string => COMPACT.format(value);
+export const rate = (perSecond: number): string => `${compact(perSecond)}/s`;
 export const size = (bytes: number): string =>
   scaled(bytes, { B: 1024, KiB: 1024, MiB: 1024, GiB: 1024, TiB: Infinity });
 export const duration = (ms: number): string => scaled(ms, { ms: 1000, s: 60, min: 60, h: 24, d: Infinity });

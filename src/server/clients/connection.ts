@@ -84,6 +84,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   #libraryName = '';
   libraryVersion = '';
   lastCommand = 'NULL';
+  commandCount = 0;
+  receivedBytes = 0;
+  sentBytes = 0;
   noEvict = false;
   noTouch = false;
   tracker: Tracker | null = null;
@@ -133,8 +136,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   /** The bytes currently charged to the memory budget for state, and for accepted requests. */
   #countedState = 0;
   #countedAccepted = 0;
-  /** Bytes written to the socket. */
-  #sentBytes = 0;
   /** The last byte was handed to the socket. */
   #finished = false;
   /** Reading from the socket is paused. */
@@ -406,7 +407,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   send(bytes: Uint8Array): Promise<void> {
     this.#flush(true);
     this.port.statistics.outputBytes += bytes.length;
-    this.#sentBytes += bytes.length;
+    this.sentBytes += bytes.length;
     return new Promise((resolve, reject) => {
       this.#output.write(bytes, (error) => (error ? reject(error) : resolve()));
     });
@@ -550,7 +551,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get progress(): number {
     const { outputBytes } = this;
-    return outputBytes > this.inputBytes ? this.#sentBytes - this.#output.unsent : this.activeAt;
+    return outputBytes > this.inputBytes ? this.sentBytes - this.#output.unsent : this.activeAt;
   }
 
   get holds(): string {
@@ -587,6 +588,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     allocating(length);
     if (this.closing) return;
     this.port.statistics.inputBytes += length;
+    this.receivedBytes += length;
     this.port.totals.changed(this);
     // The client's wait starts only when it has sent a whole request.
     if (!this.#owesReplies) this.#onProgress();
@@ -643,7 +645,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       const { postponed } = backPressure;
       const args = postponed ?? this.#parser.next();
       if (args === null) break;
-      if (postponed === null) this.port.statistics.commands += 1;
+      if (postponed === null) this.#countCommand();
       else backPressure.postpone(null);
       pipeline.beginRequest(postponed === null ? this.#parser.memoryBytes : 0);
       const { rejection } = this.#parser;
@@ -662,12 +664,17 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.#socket.resume();
   }
 
+  #countCommand(): void {
+    this.port.statistics.commands += 1;
+    this.commandCount += 1;
+  }
+
   countRepeats(args: readonly string[], max: number): number {
     return this.#parser.countRepeats(args, max);
   }
 
   skipRepeat(command: Command): void {
-    this.port.statistics.commands += 1;
+    this.#countCommand();
     this.show(command, this.#parser.next() ?? []);
   }
 
@@ -726,7 +733,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     else writer.moveTo(this.#output, all ? Infinity : piece);
     const bytes = before - writer.length;
     this.port.statistics.outputBytes += bytes;
-    this.#sentBytes += bytes;
+    this.sentBytes += bytes;
     if (this.#output.unsent > piece) backPressure.awaitDrain(true);
     else if (bytes >= piece) {
       // The client reads as fast as this node writes, so yield to let other connections run in between.

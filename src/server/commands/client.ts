@@ -357,6 +357,10 @@ export function describeSession(connection: ClientConnection): string {
     ['resp', connection.protocol],
     ['lib-name', connection.libraryName],
     ['lib-ver', connection.libraryVersion],
+    ['io-thread', 0],
+    ['tot-net-in', connection.receivedBytes],
+    ['tot-net-out', connection.sentBytes],
+    ['tot-cmds', connection.commandCount],
   ];
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }

@@ -35,6 +35,8 @@ function viewOf(connection: ClientConnection, now: number): ClientView {
     ageMs: Math.round(now - connection.connectedAt),
     idleMs: Math.round(now - connection.activeAt),
     bytes: inputBytes + queuedBytes + outputBytes,
+    commands: connection.commandCount,
+    networkBytes: connection.receivedBytes + connection.sentBytes,
   };
 }
 

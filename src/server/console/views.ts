@@ -176,15 +176,20 @@ export interface ClientView {
   readonly idleMs: number;
   /** Buffered requests and replies. */
   readonly bytes: number;
+  /** Totals since the client connected. Members of older releases omit them. */
+  readonly commands?: number;
+  readonly networkBytes?: number;
 }
 
-export type ClientOrder = 'Newest' | 'Oldest' | 'Idlest' | 'Largest';
+export type ClientOrder = 'Newest' | 'Oldest' | 'Idlest' | 'Largest' | 'Commands' | 'Network';
 
 export const CLIENT_ORDERS: Readonly<Record<ClientOrder, (one: ClientView, other: ClientView) => number>> = {
   Newest: (one, other) => one.ageMs - other.ageMs || other.id - one.id,
   Oldest: (one, other) => other.ageMs - one.ageMs || one.id - other.id,
   Idlest: (one, other) => other.idleMs - one.idleMs,
   Largest: (one, other) => other.bytes - one.bytes,
+  Commands: (one, other) => (other.commands ?? 0) - (one.commands ?? 0),
+  Network: (one, other) => (other.networkBytes ?? 0) - (one.networkBytes ?? 0),
 };
 
 export const CLIENT_FILTER_BYTES_MAX = 100;
