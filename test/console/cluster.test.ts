@@ -161,6 +161,8 @@ test("a follower shows the leader's slow log, the node that lags, and the loss o
   await page.reload();
   await waitForText(page, /^No leader$/);
   await waitForText(cardOf(page, leader), 'no response');
+  const curves = page.getByRole('img', { name: /^Writes/ }).locator('path[class^=line]');
+  expect(await curves.nth(cluster.nodes.indexOf(leader)).getAttribute('d')).toMatch(/^M/);
   await go(page, 'Timeline');
   await waitForText(page, `the process of ${leader.id} is gone`);
   await cluster.kill(node);

@@ -11,6 +11,8 @@ const MINUTE_MS = 60_000;
 const MINUTES_MAX = 5;
 /** The legend shows a sample only if it is within this many ms of the time under the pointer. */
 const NEAR_MS = 3000;
+/** A line is interrupted where its member has no samples for longer than this. */
+const GAP_MS = 5000;
 /** The number of line colours that `pages.css` defines. */
 const COLOURS = 5;
 
@@ -35,9 +37,9 @@ export function Chart({
   format: (value: number) => string;
 }): VNode {
   const [pointedMs, setPointedMs] = useState(0);
-  const lines = members.map(({ id, report }) => ({
+  const lines = members.map(({ id, samples }) => ({
     id,
-    points: (report?.usage?.samples ?? []).map((sample) => ({ ageMs: sample.ageMs, value: sample[of] })),
+    points: samples.map((sample) => ({ ageMs: sample.ageMs, value: sample[of] })),
   }));
   const all = lines.flatMap(({ points }) => points);
   const peak = Math.max(0, ...all.map(({ value }) => value ?? 0));
@@ -47,7 +49,8 @@ export function Chart({
   // Returns the SVG path command for a point. The zero-length line `h0` makes an isolated point visible as a
   // dot.
   const step = ({ ageMs, value }: Point, at: number, points: readonly Point[]): string => {
-    const pen = (points[at - 1]?.value ?? null) === null ? 'M' : 'L';
+    const before = points[at - 1];
+    const pen = before === undefined || before.value === null || before.ageMs - ageMs > GAP_MS ? 'M' : 'L';
     return value === null ? '' : `${pen}${xOf(ageMs).toFixed(2)} ${(100 - (100 * value) / top).toFixed(1)}h0`;
   };
   const point = ({ clientX, currentTarget }: PointerEvent): void => {

@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import type { NodeId } from '../../raft/types.ts';
 import { probeNode } from '../../transport/node-request.ts';
 import type { MemberStatus, NodeStatus } from '../status.ts';
+import { SeenSamples } from './seen-samples.ts';
 import type { Collected, NodeReport, Overview, Reports } from './views.ts';
 
 /** A member that takes longer is shown as not responding. */
@@ -19,6 +20,7 @@ type Ask = (id: NodeId, query: string, signal: AbortSignal) => Promise<unknown>;
 
 export class MemberReports {
   readonly #ask: Ask;
+  readonly #seen = new SeenSamples();
   /** Concurrent requests from pages share one RPC. */
   readonly #inFlight = new Map<string, Promise<unknown>>();
 
@@ -42,6 +44,7 @@ export class MemberReports {
         lagMs: isKnown ? oldestMs : null,
         report,
         problem: report === null ? (problem ?? 'no response') : null,
+        samples: this.#seen.merge(id, report?.usage?.samples ?? [], performance.now()),
       };
     });
     return { clusterId, leader, term, members: views };

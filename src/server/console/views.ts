@@ -68,6 +68,8 @@ export interface MemberView {
   /** `null` when the member does not respond; `problem` gives the reason. */
   readonly report: NodeReport | null;
   readonly problem: string | null;
+  /** For the charts. Includes what the member reported before it stopped or restarted. */
+  readonly samples: Usage['samples'];
 }
 
 export interface ShardsView extends ClusterSummary {
