@@ -660,6 +660,7 @@ class Server {
     this.#timers.push(systemClock.every(TRANSIT_MS_MAX, readClock));
     return new Forwarder({
       target: ownShard(engine.id, engine),
+      activity: engine.activity,
       clock: systemClock,
       ask,
       deadlines,

@@ -1,6 +1,7 @@
 /**
  * Command statistics of this node: calls, times and errors of each command, SLOWLOG, LATENCY and MONITOR. A
- * node counts the commands that it runs for clients, not those that it applies as a follower.
+ * node counts the commands that it runs for clients, not those that it applies as a follower. It counts
+ * those that it forwards separately, so that the sum of a metric over all nodes has each command once.
  *
  * Reading the clock costs about a tenth of a GET. So commands that are certainly short (`quick`) are timed
  * in batches: they share the time of their batch evenly. All other commands are timed one by one. So are all
@@ -12,7 +13,7 @@
  */
 import type { Logger } from 'pino';
 import { copyOf } from '../../store/base/latin1.ts';
-import type { CommandSpec } from '../../store/command.ts';
+import type { Call, CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
 import { errorCodeOf } from '../errors.ts';
 import { AuditTrail } from './audit.ts';
@@ -46,12 +47,19 @@ interface NamedCall {
   readonly command: Pick<CommandSpec, 'name'>;
 }
 
+/** What another node reports about a request that it has run. */
+interface RemoteRun {
+  readonly microseconds?: number;
+}
+
 export class CommandStatistics {
   calls = 0;
   /** Calls that were rejected before they ran. `failed`: calls that ran and replied with an error. */
   rejected = 0;
   failed = 0;
   microseconds = 0;
+  /** Calls that other nodes ran for clients of this one. Quick commands add no time. */
+  readonly forwarded = { calls: 0, failed: 0, microseconds: 0 };
   readonly name: string;
   readonly quick: boolean;
   readonly fast: boolean;
@@ -167,9 +175,7 @@ export class Activity {
 
   /** Call before each command. */
   starts(command: Pick<CommandSpec, 'name' | 'flags'>): void {
-    if (command !== this.#last) this.#ofLast = this.#of(command);
-    this.#last = command;
-    const running = this.#ofLast as CommandStatistics;
+    const running = this.#ofRepeated(command);
     this.#running = running;
     this.#errorsSeen = this.#errorCount;
     if (this.#run.length > 0 && (!running.quick || this.#exact)) this.#endRun();
@@ -193,6 +199,7 @@ export class Activity {
     const microseconds = (now - this.#clockReadAt) * 1000;
     this.#clockReadAt = now;
     ran.took(microseconds, Histogram.bucketOf(microseconds));
+    caller.onTimed?.(microseconds);
     const ms = microseconds / 1000;
     const isReported = this.#transactionAt === null && (ms >= STALL_MS || this.#stopError !== null);
     if (isReported) {
@@ -248,6 +255,33 @@ export class Activity {
     if (this.#run.length > 0) this.#endRun();
   }
 
+  /** Counts a command that another node has run. */
+  forwarded({ command, args }: Call, caller: Caller, run: RemoteRun, failed: boolean): void {
+    const { microseconds = 0 } = run;
+    const { forwarded, logged } = this.#ofRepeated(command);
+    forwarded.calls += 1;
+    forwarded.microseconds += microseconds;
+    if (failed) forwarded.failed += 1;
+    if (this.#isSlow(microseconds) && logged)
+      this.slowLog.add(microseconds, args, caller, this.#seconds(), true);
+  }
+
+  /** The same for a transaction, of which only the total time is known. */
+  forwardedTransaction(all: readonly Call[], caller: Caller, run: RemoteRun): void {
+    const { microseconds = 0 } = run;
+    const calls = all.filter(({ command }) => command.controlsTransaction !== true);
+    for (const { command } of calls) this.#ofRepeated(command).forwarded.calls += 1;
+    const { forwarded } = this.#of(EXEC);
+    forwarded.calls += 1;
+    forwarded.microseconds += microseconds;
+    if (this.#isSlow(microseconds))
+      this.slowLog.add(microseconds, ['EXEC', summaryOf(calls)], caller, this.#seconds(), true);
+  }
+
+  #isSlow(microseconds: number): boolean {
+    return microseconds >= this.#slowerThan && this.#slowerThan >= 0;
+  }
+
   /** Counts a command that is too short to be timed. */
   counts(command: Pick<CommandSpec, 'name' | 'flags'>): void {
     this.#of(command).calls += 1;
@@ -290,6 +324,12 @@ export class Activity {
     const bucket = Histogram.bucketOf(each);
     for (const ran of this.#run) ran.took(each, bucket);
     this.#run.length = 0;
+  }
+
+  #ofRepeated(command: Pick<CommandSpec, 'name' | 'flags'>): CommandStatistics {
+    if (command !== this.#last) this.#ofLast = this.#of(command);
+    this.#last = command;
+    return this.#ofLast as CommandStatistics;
   }
 
   #of(command: Pick<CommandSpec, 'name' | 'flags' | 'quick'>): CommandStatistics {

@@ -17,6 +17,8 @@ export interface SlowCommand {
   readonly args: readonly string[];
   readonly address: string;
   readonly name: string;
+  /** Whether another node ran the command, and so has an entry too. */
+  readonly isForwarded: boolean;
 }
 
 export class SlowLog {
@@ -39,6 +41,7 @@ export class SlowLog {
     args: readonly string[],
     client: { readonly remoteAddress?: string; readonly name?: string },
     at: number,
+    isForwarded = false,
   ): void {
     const id = this.#nextId;
     this.#nextId += 1;
@@ -50,6 +53,7 @@ export class SlowLog {
       args: shortened(args),
       address,
       name: startOf(name, ARGUMENT_BYTES_MAX),
+      isForwarded,
     });
     if (this.#entries.length > this.#lengthMax) this.#entries.pop();
   }

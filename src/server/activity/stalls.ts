@@ -21,6 +21,8 @@ export interface Caller {
   readonly remoteAddress?: string;
   readonly name?: string;
   readonly userName?: string | undefined;
+  /** Called for each of its commands that is timed on its own. */
+  onTimed?(microseconds: number): void;
 }
 
 export class Stalls {

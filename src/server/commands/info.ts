@@ -353,19 +353,21 @@ function cpu(): Fields {
 }
 
 function commandStatistics({ engine }: PortContext): Fields {
-  return [...engine.activity.commands].flatMap(
-    ([name, { calls, microseconds, rejected, failed }]): Fields => {
-      // Omit a command with no completed call yet: this INFO itself, when it runs for the first time.
-      if (calls === 0 && rejected === 0) return [];
-      const each = calls === 0 ? 0 : microseconds / calls;
-      return [
-        [
-          `cmdstat_${name}`,
-          `calls=${calls},usec=${Math.round(microseconds)},usec_per_call=${each.toFixed(2)},rejected_calls=${rejected},failed_calls=${failed}`,
-        ],
-      ];
-    },
-  );
+  return [...engine.activity.commands].flatMap(([name, own]): Fields => {
+    const { forwarded, rejected } = own;
+    const calls = own.calls + forwarded.calls;
+    const failed = own.failed + forwarded.failed;
+    const microseconds = own.microseconds + forwarded.microseconds;
+    // Omit a command with no completed call yet: this INFO itself, when it runs for the first time.
+    if (calls === 0 && rejected === 0) return [];
+    const each = calls === 0 ? 0 : microseconds / calls;
+    return [
+      [
+        `cmdstat_${name}`,
+        `calls=${calls},usec=${Math.round(microseconds)},usec_per_call=${each.toFixed(2)},rejected_calls=${rejected},failed_calls=${failed}`,
+      ],
+    ];
+  });
 }
 
 function errorStatistics({ engine }: PortContext): Fields {

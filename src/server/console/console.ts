@@ -81,7 +81,10 @@ export class WebConsole {
     const running = this.#running;
     if (running === null) throw new HttpError(503, 'starting', 'this node is starting');
     if (topic === 'timeline') return this.timeline.events;
-    if (topic === 'slowlog') return running.driver.activity.slowLog.entries.slice(0, SLOW_ENTRIES_MAX);
+    if (topic === 'slowlog')
+      return running.driver.activity.slowLog.entries
+        .filter(({ isForwarded }) => !isForwarded)
+        .slice(0, SLOW_ENTRIES_MAX);
     const [, order = '', text = ''] = /^clients (\w+) (.*)$/s.exec(topic) ?? [];
     if (Object.hasOwn(CLIENT_ORDERS, order)) return [clientReport(running.port, order as ClientOrder, text)];
     if (topic !== 'state')

@@ -20,6 +20,7 @@
  *           | 6 blocked: its keys as watches, timeout in ms:f64, arguments of the retry | 7 unknown
  *           | 8 not run, as its slot belongs to another shard
  *           | 9 postponed: size of the withheld reply, or 0 | 10 as 3, with the size      from format 4 on
+ *           | 11 as 0, followed by the time that the request took, in µs                from format 5 on
  * ```
  */
 import { ByteReader, ByteWriter, FormatError, VARINT_BYTES_MAX } from '../../store/base/bytes.ts';
@@ -53,6 +54,7 @@ import { allocating } from '../../memory/garbage.ts';
 
 const FORMAT_VERSION = 1;
 const FORMAT_VERSION_WITH_LIMITS = 4;
+const FORMAT_VERSION_WITH_TIMES = 5;
 /**
  * For each forwarding format, the log entry format whose encoding of idempotency identifiers and watches it
  * uses.
@@ -77,6 +79,7 @@ const OUTCOME = {
   wrongShard: 8,
   postponed: 9,
   measured: 10,
+  timed: 11,
 } as const;
 const NO_ORIGIN: readonly string[] = [];
 const NAME_BYTES_MAX = 128;
@@ -127,8 +130,13 @@ export type DecodedRequest = {
 
 /** An {@link Outcome} on its way between nodes, where it includes the reply. */
 export type ForwardedOutcome =
-  /** `reply`: encoded, see the store's `encoded-reply.ts`. */
-  | { readonly kind: 'reply'; readonly reply: Uint8Array; readonly repeated: boolean }
+  /** `reply`: encoded, see the store's `encoded-reply.ts`. `microseconds`: missing unless it was timed. */
+  | {
+      readonly kind: 'reply';
+      readonly reply: Uint8Array;
+      readonly repeated: boolean;
+      readonly microseconds?: number;
+    }
   /** Run, but the reply is too long to be forwarded. */
   | { readonly kind: 'tooLong'; readonly bytes?: number }
   /** `withheldBytes`: set if the request is postponed; the size of its withheld reply, or 0. */
@@ -226,6 +234,11 @@ export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
   });
 }
 
+/** Whether the sender of these encoded requests can decode outcomes with times. */
+export function acceptsTimes(requests: Uint8Array): boolean {
+  return (requests[0] ?? 0) >= FORMAT_VERSION_WITH_TIMES;
+}
+
 function writeOrigin(writer: ByteWriter, request: Request): void {
   const { identity } = request.client;
   // Any write can break a lock, which the audit trail records.
@@ -260,9 +273,11 @@ export function encodeOutcomes(outcomes: readonly ForwardedOutcome[]): Uint8Arra
   for (const outcome of outcomes) {
     switch (outcome.kind) {
       case 'reply':
-        writer.byte(outcome.repeated ? OUTCOME.repeated : OUTCOME.reply);
+        if (outcome.microseconds !== undefined) writer.byte(OUTCOME.timed);
+        else writer.byte(outcome.repeated ? OUTCOME.repeated : OUTCOME.reply);
         writer.varint(outcome.reply.length);
         writer.bytes(outcome.reply);
+        if (outcome.microseconds !== undefined) writer.varint(outcome.microseconds);
         break;
       case 'notRun':
         if (outcome.reason === 'wrongShard') writer.byte(OUTCOME.wrongShard);
@@ -299,6 +314,13 @@ export function decodeOutcomes(bytes: Uint8Array): ForwardedOutcome[] {
       case OUTCOME.reply:
       case OUTCOME.repeated:
         return { kind: 'reply', reply: reader.bytes('a reply'), repeated: tag === OUTCOME.repeated };
+      case OUTCOME.timed:
+        return {
+          kind: 'reply',
+          reply: reader.bytes('a reply'),
+          repeated: false,
+          microseconds: reader.varint('a time'),
+        };
       case OUTCOME.notRun:
         return NOT_LEADER;
       case OUTCOME.postponed:

@@ -32,6 +32,7 @@ import { FORMAT_OF } from '../../store/entry-format.ts';
 import { noReply } from '../../store/reply.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import type { Interruptions } from '../abandonment/interruptions.ts';
+import type { Activity } from '../activity/activity.ts';
 import { type Clock, coalesced } from '../clock.ts';
 import { exceedsPendingBytes } from '../engine/admission.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
@@ -103,6 +104,7 @@ export interface ForwarderOptions {
   /** Sends the RPCs that have writes. Shared by all forwarders to one shard. */
   readonly deadlines?: Deadlines;
   readonly interruptions?: Interruptions | undefined;
+  readonly activity?: Activity;
 }
 
 export class Forwarder implements GroupRoute {
@@ -141,7 +143,7 @@ export class Forwarder implements GroupRoute {
   submit(group: RequestGroup): void {
     let queued = this.#groups.get(group);
     if (queued === undefined) {
-      this.#groups.set(group, (queued = new QueuedGroup(group, this.#pending)));
+      this.#groups.set(group, (queued = new QueuedGroup(group, this.#pending, this.#options.activity)));
       queued.turn = this.#turns++;
     } else this.#levelOf(queued).queue.delete(queued);
     const now = this.#options.clock.monotonic();

@@ -25,6 +25,7 @@ import {
   unknownToLeader,
 } from '../engine/request.ts';
 import {
+  acceptsTimes,
   type DecodedRequest,
   decodeRequests,
   encodeOutcomes,
@@ -87,6 +88,7 @@ export async function runForwarded(
     length: arrived.length,
     open: arrived.length,
     hasLimits: arrived.every(({ limits }) => limits !== null),
+    acceptsTimes: acceptsTimes(body),
     deletedAt,
     isAbandoned,
     isWithdrawn: () => withdrawable?.isWithdrawn === true || isAbandoned?.() === true,
@@ -184,6 +186,7 @@ interface RpcState extends GroupOwner<Request> {
   open: number;
   /** Only a node that has sent limits retries a postponed request at once. */
   readonly hasLimits: boolean;
+  readonly acceptsTimes: boolean;
   readonly deletedAt: () => number;
   /** If so, no more requests run, because later ones of their clients may have overtaken them. */
   readonly isAbandoned: (() => boolean) | null;
@@ -218,6 +221,7 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
   /** See `ClientLimits`. */
   #replyBytesMax: number;
   #encoder: ReplyEncoder | null = null;
+  #microseconds = 0;
 
   constructor(
     rpc: RpcState,
@@ -249,6 +253,10 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
 
   get mayNeedPassword(): boolean {
     return this.#sender?.mayNeedPassword === true;
+  }
+
+  onTimed(microseconds: number): void {
+    if (this.#rpc.acceptsTimes) this.#microseconds += Math.round(microseconds);
   }
 
   isCongested(read: Request | null): boolean {
@@ -315,7 +323,11 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
 
   #withReply(repeated: boolean): ForwardedOutcome {
     const encoder = this.reply;
-    if (!encoder.overflowed) return { kind: 'reply', reply: encoder.view(), repeated };
+    if (!encoder.overflowed) {
+      const reply = encoder.view();
+      if (repeated || this.#microseconds === 0) return { kind: 'reply', reply, repeated };
+      return { kind: 'reply', reply, repeated, microseconds: this.#microseconds };
+    }
     if (this.#replyBytesMax === 0) return { kind: 'tooLong' };
     const bytes = encoder.size;
     const mayFitLater = this.#role === 'deferrable' && bytes <= FORWARDED_REPLY_BYTES_MAX;

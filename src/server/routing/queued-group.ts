@@ -3,6 +3,7 @@
  * rest.
  */
 import { FORMAT_OF } from '../../store/entry-format.ts';
+import type { Activity } from '../activity/activity.ts';
 import {
   BACKPRESSURE,
   CANCELLED,
@@ -16,6 +17,7 @@ import {
 import {
   isCancelled,
   isWrite,
+  NODE_CLIENT,
   permitted,
   type Request,
   type RequestGroup,
@@ -65,9 +67,11 @@ export class QueuedGroup {
   /** How many of the requests are in an RPC. */
   #sent = 0;
   readonly #pending: { bytes: number };
+  readonly #activity: Activity | undefined;
 
   /** `pending`: counts the requests of all groups. */
-  constructor(group: RequestGroup, pending: { bytes: number }) {
+  constructor(group: RequestGroup, pending: { bytes: number }, activity: Activity | undefined) {
+    this.#activity = activity;
     this.group = group;
     this.#pending = pending;
   }
@@ -177,7 +181,24 @@ export class QueuedGroup {
 
   #complete(count: number, outcomes: readonly (ForwardedOutcome | undefined)[]): void {
     let at = 0;
-    for (const { request } of this.#remove(count)) this.group.complete(deliver(request, outcomes[at++]));
+    for (const { request } of this.#remove(count))
+      this.group.complete(this.#deliver(request, outcomes[at++]));
+  }
+
+  /** Like {@link deliver}, and counts a request that has run for a client of this node. */
+  #deliver(request: Request | null, forwarded: ForwardedOutcome | undefined): Outcome {
+    const activity = this.#activity;
+    if (activity === undefined || request === null || forwarded?.kind !== 'reply')
+      return deliver(request, forwarded);
+    const { errorCount } = activity;
+    const outcome = deliver(request, forwarded);
+    const { identity } = request.client;
+    if (identity === NODE_CLIENT.identity) return outcome;
+    if (request.kind === 'command')
+      activity.forwarded(request, identity, forwarded, activity.errorCount !== errorCount);
+    else if (request.kind === 'transaction')
+      activity.forwardedTransaction(request.calls, identity, forwarded);
+    return outcome;
   }
 
   #remove(count: number): QueuedRequest[] {

@@ -206,6 +206,7 @@ export class ShardClient {
       return (await sendShardRpc(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes;
     };
     const forwarder = new Forwarder({
+      activity: node.engine.activity,
       clock: node.clock,
       target: {
         leader: () => {
