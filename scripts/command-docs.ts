@@ -151,7 +151,7 @@ while a library is loading.
 \`INFO\`, \`HELLO\` and scripts report Redis 8.6.0, because client libraries treat the version as a lower bound: a lower one could only disable
 features that work. \`kvorum_version\` in \`INFO\` is the kvorum release.
 
-Despite the version, kvorum has no vector sets, search, time series, \`HOTKEYS\`, or eviction policies \`allkeys-lrm\` and \`volatile-lrm\`.
+Despite the version, kvorum has no vector sets, search, time series, or eviction policies \`allkeys-lrm\` and \`volatile-lrm\`.
 The arrays of Redis 8.8 are not supported either. Use \`COMMAND INFO\` to check whether a command is available.
 `;
 

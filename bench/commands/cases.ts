@@ -31,6 +31,7 @@ export const NOT_REPEATABLE: ReadonlyMap<string, string> = new Map([
   ...named('shutdown failover client|pause kvorum.transfer|start', 'stops the node from serving'),
   ...named('quit monitor sync client|reply replconf', 'ends the replies of its connection'),
   ...named('save bgsave bgrewriteaof memory|purge', 'works on all data in the background'),
+  ...named('hotkeys|start', 'fails while its session is active'),
   ...named('wait waitaof', 'waits for replicas or disks'),
   ...named('kvorum.session|open kvorum.lease|grant', 'adds state that only a later request can remove'),
   ...named('kvorum.session|resume kvorum.lease|revoke kvorum.lease|kill', 'needs a new ID for each call'),

@@ -67,6 +67,11 @@ export class JsonReply extends TreeReply<Json> {
     return this.#tooLong && this.#bytes <= this.#bytesMax ? this.#bytes : 0;
   }
 
+  /** The approximate size of the reply so far. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   get unread(): boolean {
     return this.#bytes > this.#bytesMax;
   }

@@ -205,7 +205,7 @@ test('markup, formulas, control characters and a 10 MB value are shown as short 
 });
 
 test("each node-local command runs in the console's command line without a client connection", async () => {
-  const samples = [[], ['default'], ['default', 'ping']];
+  const samples = [[], ['default'], ['default', 'ping'], ['metrics', '1', 'cpu']];
   for (const name of LOCAL_COMMANDS) {
     const responses = await Promise.all(
       samples.map((rest) => post(node, '/v1/console/local', { args: [...name.split('|'), ...rest] })),

@@ -5,8 +5,13 @@ import type { Random } from '../sim/random.ts';
 import { CALL_NUMBER, generate, type Limits } from './arguments.ts';
 import { range, type Request, type Source, TAG } from './data.ts';
 
-/** Commands that are not sent, because they stop the node or its leadership, or make it read-only. */
-const NOT_SENT: ReadonlySet<string> = new Set(['shutdown', 'failover', 'kvorum.transfer|start']);
+/** Commands that are not sent, because they stop the node or its leadership, or make it read-only or slow. */
+const NOT_SENT: ReadonlySet<string> = new Set([
+  'shutdown',
+  'failover',
+  'kvorum.transfer|start',
+  'hotkeys|start',
+]);
 
 /** Commands that are sent, but can't succeed as the only request of a connection to an ordinary cluster. */
 export const NEVER_SUCCEED: ReadonlySet<string> = new Set([

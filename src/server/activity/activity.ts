@@ -5,7 +5,7 @@
  *
  * Reading the clock costs about a tenth of a GET. So commands that are certainly short (`quick`) are timed
  * in batches: they share the time of their batch evenly. All other commands are timed one by one. So are all
- * commands when a setting asks for times below a millisecond.
+ * commands when a setting asks for times below a millisecond, or HOTKEYS is tracking.
  *
  * ```
  *   begin ─ GET GET INCR ─┬─ SUNION ─┬─ GET SET ─ end       each ┬ and the ends: one clock reading
@@ -20,6 +20,7 @@ import { AuditTrail } from './audit.ts';
 import type { CpuClock } from './cpu-monitor.ts';
 import { type Distribution, Durations } from './durations.ts';
 import { Histogram } from './histogram.ts';
+import { type HotKeyOptions, HotKeys } from './hot-keys.ts';
 import { LatencyMonitor } from './latency.ts';
 import { Monitors } from './monitors.ts';
 import { RejectionCounts } from './rejection-counts.ts';
@@ -49,6 +50,7 @@ interface NamedCall {
 
 /** What another node reports about a request that it has run. */
 interface RemoteRun {
+  readonly reply: Uint8Array;
   readonly microseconds?: number;
 }
 
@@ -103,6 +105,12 @@ export class Activity {
   };
   /** Called before CONFIG RESETSTAT resets any statistics of this node. */
   beforeReset: (() => void) | null = null;
+  /** The latest session of HOTKEYS, and the same while it is active. */
+  hotKeys: HotKeys | null = null;
+  #tracking: HotKeys | null = null;
+  /** The running command, and the size of its caller's earlier replies. Set only while tracking. */
+  #tracked: CommandSpec | null = null;
+  #replyBytesBefore = 0;
   readonly #clock: Pick<Clock, 'monotonic' | 'wall'>;
   #commands = new Map<string, CommandStatistics>();
   #errors = new Map<string, number>();
@@ -137,7 +145,18 @@ export class Activity {
     this.#slowerThan = setting('slowlog-log-slower-than');
     this.slowLog.lengthMax = setting('slowlog-max-len');
     this.latency.threshold = setting('latency-monitor-threshold');
-    this.#exact = this.#slowerThan >= 0 && this.#slowerThan < EXACT_BELOW;
+    this.#track(this.#tracking);
+  }
+
+  startHotKeys(options: HotKeyOptions): void {
+    this.hotKeys = new HotKeys(options, this.#clock, () => this.#track(null));
+    this.#track(this.hotKeys);
+  }
+
+  #track(session: HotKeys | null): void {
+    this.#tracking = session;
+    this.#tracked = null;
+    this.#exact = session !== null || (this.#slowerThan >= 0 && this.#slowerThan < EXACT_BELOW);
   }
 
   /** Statistics of each command that ran or was rejected, by name. */
@@ -174,11 +193,15 @@ export class Activity {
   }
 
   /** Call before each command. */
-  starts(command: Pick<CommandSpec, 'name' | 'flags'>): void {
+  starts(command: CommandSpec, caller?: Caller): void {
     const running = this.#ofRepeated(command);
     this.#running = running;
     this.#errorsSeen = this.#errorCount;
-    if (this.#run.length > 0 && (!running.quick || this.#exact)) this.#endRun();
+    if (running.quick && !this.#exact) return;
+    if (this.#run.length > 0) this.#endRun();
+    if (this.#tracking === null) return;
+    this.#tracked = command;
+    this.#replyBytesBefore = caller?.replyBytes ?? 0;
   }
 
   /** Call after each command. `failed`: its error reply is written later. */
@@ -200,6 +223,12 @@ export class Activity {
     this.#clockReadAt = now;
     ran.took(microseconds, Histogram.bucketOf(microseconds));
     caller.onTimed?.(microseconds);
+    if (this.#tracked !== null) {
+      const replyBytes = Math.max(0, (caller.replyBytes ?? 0) - this.#replyBytesBefore);
+      this.#tracking?.add(this.#tracked, args, microseconds, replyBytes);
+      // The time for tracking must not make the next key look hot.
+      this.#clockReadAt = this.#clock.monotonic();
+    }
     const ms = microseconds / 1000;
     const isReported = this.#transactionAt === null && (ms >= STALL_MS || this.#stopError !== null);
     if (isReported) {
@@ -262,6 +291,7 @@ export class Activity {
     forwarded.calls += 1;
     forwarded.microseconds += microseconds;
     if (failed) forwarded.failed += 1;
+    this.#tracking?.add(command, args, microseconds, run.reply.length);
     if (this.#isSlow(microseconds) && logged)
       this.slowLog.add(microseconds, args, caller, this.#seconds(), true);
   }
@@ -270,7 +300,10 @@ export class Activity {
   forwardedTransaction(all: readonly Call[], caller: Caller, run: RemoteRun): void {
     const { microseconds = 0 } = run;
     const calls = all.filter(({ command }) => command.controlsTransaction !== true);
-    for (const { command } of calls) this.#ofRepeated(command).forwarded.calls += 1;
+    for (const { command, args } of calls) {
+      this.#ofRepeated(command).forwarded.calls += 1;
+      this.#tracking?.add(command, args, microseconds / calls.length, run.reply.length / calls.length);
+    }
     const { forwarded } = this.#of(EXEC);
     forwarded.calls += 1;
     forwarded.microseconds += microseconds;
@@ -285,6 +318,12 @@ export class Activity {
   /** Counts a command that is too short to be timed. */
   counts(command: Pick<CommandSpec, 'name' | 'flags'>): void {
     this.#of(command).calls += 1;
+  }
+
+  /** The same for a read that the HTTP API serves without running its command. */
+  countsRead(command: CommandSpec, args: readonly string[], replyBytes: number): void {
+    this.counts(command);
+    this.#tracking?.add(command, args, 0, replyBytes);
   }
 
   /** Counts and shows a command that a script has called. Its time is part of the script's. */

@@ -21,6 +21,8 @@ export interface Caller {
   readonly remoteAddress?: string;
   readonly name?: string;
   readonly userName?: string | undefined;
+  /** The size of its replies so far, for HOTKEYS. */
+  readonly replyBytes?: number;
   /** Called for each of its commands that is timed on its own. */
   onTimed?(microseconds: number): void;
 }

@@ -259,7 +259,7 @@ function find(
       activity.begin();
       activity.starts(command);
       store.read(command, args, json, store.time, database);
-      activity.ran(args, client);
+      activity.ran(args, { ...client, replyBytes: json.bytes });
       activity.end();
       const content = resultOf(json);
       // A document is JSON text already.
@@ -278,7 +278,7 @@ function send(caller: Caller, services: ApiServices, key: string, found: Found |
   const { command, args } = readOf(found?.facts.type ?? 'string', key);
   checkPermissions(caller, command, args);
   show(caller, command, args);
-  if (command.name === 'get') engine.activity.counts(command);
+  if (command.name === 'get') engine.activity.countsRead(command, args, found?.facts.size ?? 0);
   if (found === null) throw noSuchKey(key);
   const { type, version, createVersion = 0, lease = 0, expiresAt, size } = found.facts;
   reply.headers({ etag: etagOf(version), 'kvorum-type': type, 'kvorum-create-version': createVersion });

@@ -433,9 +433,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     }
     const startedAt = this.port.monotonic();
     activity.begin();
-    activity.starts(command);
+    activity.starts(command, this.identity);
     runCommand(command, this, args, this.reply);
-    activity.ran(args, this);
+    activity.ran(args, this.identity);
     activity.end();
     this.port.localSlices.spend(this, this.port.monotonic() - startedAt);
   }

@@ -38,6 +38,10 @@ export class Identity implements ClientIdentity, Requester {
     return this.#connection.name;
   }
 
+  get replyBytes(): number {
+    return this.#connection.sentBytes + this.#connection.writer.length;
+  }
+
   get userName(): string {
     return this.#connection.port.users.nameOf(this.user);
   }

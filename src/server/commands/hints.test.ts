@@ -27,6 +27,8 @@ test('every command that takes arguments has a usage string', () => {
 test('the minimum number of arguments in a usage string matches the arity', () => {
   const wrong = specs().flatMap(({ name, arity, usage }) => {
     if (usage === undefined || usage === '') return [];
+    // As in Redis, the command itself reports that METRICS is missing.
+    if (name === 'hotkeys|start') return [];
     const least = leastWords(partsOf(usage)) + (name.includes('|') ? 2 : 1);
     return least === Math.abs(arity) ? [] : [`${name}: ${arity}, "${usage}" has ${least}`];
   });

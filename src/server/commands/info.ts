@@ -25,6 +25,7 @@ const SECTIONS: ReadonlyMap<string, Section> = new Map<string, Section>([
   ['Stats', stats],
   ['Replication', replication],
   ['CPU', cpu],
+  ['Hotkeys', hotKeys],
   ['Modules', moduleFields],
   ['Commandstats', commandStatistics],
   ['Errorstats', errorStatistics],
@@ -350,6 +351,11 @@ function cpu(): Fields {
     ['used_cpu_sys_children', '0.000000'],
     ['used_cpu_user_children', '0.000000'],
   ];
+}
+
+function hotKeys({ engine }: PortContext): Fields {
+  const session = engine.activity.hotKeys;
+  return session === null ? [] : [['hotkeys-tracking-active', Number(session.isActive)]];
 }
 
 function commandStatistics({ engine }: PortContext): Fields {

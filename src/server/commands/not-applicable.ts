@@ -62,12 +62,6 @@ export const notApplicableCommands: readonly LocalCommand[] = [
   absentCommand('hyperloglog', 'pfdebug', '2.8.9', `PFDEBUG is not supported: ${FOR_DEVELOPERS}`),
   absentCommand('hyperloglog', 'pfselftest', '2.8.9', `PFSELFTEST is not supported: ${FOR_DEVELOPERS}`),
   absentCommand('server', 'trimslots', '8.4.0', `TRIMSLOTS is not supported: ${SLOTS}`),
-  absentCommand(
-    'server',
-    'hotkeys',
-    '8.6.0',
-    'HOTKEYS is not supported: with an LFU policy, redis-cli --hotkeys finds the keys that are used most',
-  ),
 ].flat();
 
 /** Subcommands of CLUSTER, by the reason in their error. */

@@ -14,6 +14,7 @@ import { commandCommands } from './command.ts';
 import { configCommands } from './config.ts';
 import { connectionCommands } from './connection.ts';
 import { dataContainers } from './data-containers.ts';
+import { hotKeyCommands } from './hot-keys.ts';
 import { infoCommands } from './info.ts';
 import { latencyCommands } from './latency.ts';
 import { memoryCommands } from './memory.ts';
@@ -45,6 +46,7 @@ export const commandTable: CommandTable = new Map(
     ...aclCommands,
     ...commandCommands,
     ...configCommands,
+    ...hotKeyCommands,
     ...infoCommands,
     ...latencyCommands,
     ...memoryCommands,

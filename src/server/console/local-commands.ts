@@ -16,6 +16,7 @@ export const LOCAL_COMMANDS: readonly string[] = [
     cluster: ['info', 'keyslot', 'myid', 'nodes', 'shards', 'slots'],
     command: ['count', 'docs', 'info', 'list'],
     config: ['get', 'resetstat'],
+    hotkeys: ['get', 'reset', 'start', 'stop'],
     latency: ['doctor', 'histogram', 'history', 'latest', 'reset'],
     memory: ['doctor', 'stats'],
     pubsub: ['channels', 'numpat', 'numsub'],

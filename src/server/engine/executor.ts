@@ -136,7 +136,7 @@ export class Executor {
   #observer(client: Client): CallObserver {
     const activity = this.#activity;
     return {
-      starts: (command) => activity.starts(command),
+      starts: (command) => activity.starts(command, client.identity),
       ran: (args, failed) => activity.ran(args, client.identity, failed),
     };
   }
@@ -167,9 +167,10 @@ export class Executor {
       if (request.kind !== 'command') return run(request);
       if (waits !== null && request.waits?.inEntry !== undefined)
         return waits.run(request, request.waits.inEntry);
-      activity.starts(request.command);
+      const { identity } = request.client;
+      activity.starts(request.command, identity);
       const outcome = run(request);
-      if (outcome.kind !== 'blocked') activity.ran(request.args, request.client.identity);
+      if (outcome.kind !== 'blocked') activity.ran(request.args, identity);
       return outcome;
     };
     this.#complete(batch, slice === null ? runOne : this.#timed(batch, slice, runOne), waits !== null);

@@ -184,6 +184,10 @@ class Submission implements Client, ClientIdentity, Requester {
     return this.#caller.users.nameOf(this.#caller.user);
   }
 
+  get replyBytes(): number {
+    return this.reply.bytes;
+  }
+
   async run(): Promise<Json> {
     const { engine, shards } = this.#caller;
     if (this.#awaitsVersion) await awaitVersion(() => this.#awaitsVersion);

@@ -255,6 +255,10 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     return this.#sender?.mayNeedPassword === true;
   }
 
+  get replyBytes(): number {
+    return this.#encoder?.size ?? 0;
+  }
+
   onTimed(microseconds: number): void {
     if (this.#rpc.acceptsTimes) this.#microseconds += Math.round(microseconds);
   }

@@ -88,7 +88,7 @@ class SelectorPermissions {
     if (at !== -1) return { reason: 'database', position: at };
     if (this.#keys !== null)
       for (const { position, flags } of references())
-        if (!this.#allowsKey(args[position] ?? '', flags)) return { reason: 'key', position };
+        if (!this.allowsKey(args[position] ?? '', flags)) return { reason: 'key', position };
     const channels = this.#channels === null ? undefined : command.channels;
     const end = channels === undefined ? 0 : channels === 'first' ? 2 : args.length;
     for (let position = 1; position < end; position++)
@@ -106,7 +106,7 @@ class SelectorPermissions {
     return known !== undefined && known.some((argument) => argument.toLowerCase() === first);
   }
 
-  #allowsKey(key: string, flags: readonly KeyFlag[]): boolean {
+  allowsKey(key: string, flags: readonly KeyFlag[]): boolean {
     if (flags.includes('not_key')) return true;
     return this.#keys?.some(key, grants, permissionsFor(flags)) === true;
   }
@@ -198,6 +198,15 @@ export class Permissions {
         selector.readsAll &&
         selector.databases === null &&
         selector.check(command, [command.name], 0, () => []) === null,
+    );
+  }
+
+  /** Whether the key patterns allow reading, whatever the command. Null stands for every key or database. */
+  mayRead(key: string | null, database: number | null): boolean {
+    return this.#selectors.some(
+      (selector) =>
+        (selector.databases === null || (database !== null && selector.databases.includes(database))) &&
+        (selector.readsAll || (key !== null && selector.allowsKey(key, ['access']))),
     );
   }
 

@@ -43,7 +43,7 @@ export class EntryWaits {
     const store = this.#store;
     const activity = this.#activity;
     const run = (args: readonly string[]): Wait | null => {
-      activity.starts(command);
+      activity.starts(command, client.identity);
       const wait = store.executeOrWait(command, args, client.reply, database);
       if (wait !== null) return wait;
       activity.ran(args, client.identity);
