@@ -34,6 +34,8 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     modules: [
       'server/console/views.ts',
       'server/key-tree.ts',
+      'server/memory-summary.ts',
+      'server/traffic.ts',
       'server/shards/admin/status-types.ts',
       'server/commands/hints.ts',
       'server/commands/help.ts',

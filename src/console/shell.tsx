@@ -5,6 +5,7 @@ import type { Session } from '../server/console/views.ts';
 import { ClientsPage } from './activity/clients.tsx';
 import { SlowLog } from './activity/slow-log.tsx';
 import { Timeline } from './activity/timeline.tsx';
+import { HotKeysPage, TrafficPage } from './activity/traffic.tsx';
 import { hasCredentials, selected, signOut } from './base/api.ts';
 import { shown } from './base/bytes.ts';
 import { linkTo, navigate, type Params, usePlace } from './base/place.ts';
@@ -14,6 +15,7 @@ import { ShardsPage } from './cluster/shards.tsx';
 import { CommandLine } from './command/command-line.tsx';
 import { KeyBrowser } from './keys/browser.tsx';
 import { LargestKeys } from './keys/largest.tsx';
+import { MemoryPage } from './keys/memory.tsx';
 import { LocksPage } from './locks/locks.tsx';
 import { Confirm } from './parts/dialog.tsx';
 
@@ -47,7 +49,23 @@ const PAGES: readonly [PageRow, ...PageRow[]] = [
     allShards: true,
     icon: 'M7 8a3 3 0 1 0 0 .1h8v3m-3-3v2',
   },
+  {
+    name: 'memory',
+    title: 'Memory',
+    Page: MemoryPage,
+    keys: true,
+    allShards: true,
+    icon: 'M14 8a6 6 0 1 0 0 .1M8 2v6h6',
+  },
   { name: 'largest', title: 'Largest keys', Page: LargestKeys, keys: true, icon: 'M3 14V2m5 12V7m5 7v-3' },
+  {
+    name: 'hotkeys',
+    title: 'Hot keys',
+    Page: HotKeysPage,
+    live: true,
+    allShards: true,
+    icon: 'M9 1 3 9h5l-1 6 6-8H8z',
+  },
   {
     name: 'locks',
     title: 'Locks and leases',
@@ -56,6 +74,14 @@ const PAGES: readonly [PageRow, ...PageRow[]] = [
     keys: true,
     allShards: true,
     icon: 'M3 7h10v7H3zm2 0V5a3 3 0 0 1 6 0v2',
+  },
+  {
+    name: 'traffic',
+    title: 'Traffic',
+    Page: TrafficPage,
+    live: true,
+    allShards: true,
+    icon: 'M2 5h12l-3-3m3 9H2l3 3',
   },
   { name: 'clients', title: 'Clients', Page: ClientsPage, live: true, icon: 'M2 3h12v8H2zm3 11h6M8 11v3' },
   { name: 'slowlog', title: 'Slow log', Page: SlowLog, live: true, icon: 'M14 8a6 6 0 1 0 0 .1M8 5v3l2 2' },

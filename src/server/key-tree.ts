@@ -1,11 +1,14 @@
 /**
  * The queries of the console's key browser, and the rows of its tree. The page is compiled against this file,
- * so it imports nothing. Names are byte strings.
+ * so it imports nothing that needs Node. Names are byte strings.
  *
  * A query scans a range of buckets of the key table. The page requests one range after the other and merges
  * the results, so a node keeps neither an index nor any state, and a scan ends when its page is closed.
  */
+import type { Tally } from './ranking.ts';
 
+export const ALL_SEPARATORS = ':/';
+const FIRST_RANGE_BUCKETS = 128;
 /** Rows on one page of a folder. */
 export const FOLDER_ROWS = 100;
 /** Folders in one query, including the root. */
@@ -53,6 +56,14 @@ export interface NamesQuery extends ScanQuery {
   readonly purpose: 'read' | 'delete';
 }
 
+/** Sums the memory of the folders directly inside `prefix`. */
+export interface MemoryQuery extends ScanQuery {
+  readonly separators: string;
+}
+
+export type KeyQuery = TreeQuery | NamesQuery | MemoryQuery;
+export type KeyPart = TreePart | NamesPart | MemoryPart;
+
 export interface ScanPart {
   /** The number of keys that pass the filter and that the user may read. */
   readonly matched: number;
@@ -63,6 +74,12 @@ export interface ScanPart {
 export interface TreePart extends ScanPart {
   /** For each folder of the query, the result of {@link FirstRows.sorted}. */
   readonly rows: readonly (readonly TreeRow[])[];
+}
+
+/** The id of a row is its prefix or type. Keys that are in no folder count only for their type. */
+export interface MemoryPart extends ScanPart {
+  readonly prefixes: readonly Tally<null>[];
+  readonly types: readonly Tally<null>[];
 }
 
 export type KeyVersion = readonly [name: string, version: number];
@@ -92,6 +109,25 @@ export interface KeyRow {
   readonly size: number;
   readonly ttlMs: number | null;
   readonly isLeased: boolean;
+}
+
+/**
+ * Yields the parts of each range, and the share of the scan that is done. `fetchRange` resolves to null if
+ * the range is too large.
+ */
+export async function* scanRanges<Parts extends readonly ScanPart[]>(
+  buckets: number,
+  fetchRange: (from: number, to: number) => Promise<Parts | null>,
+): AsyncGenerator<[parts: Parts, done: number]> {
+  for (let [from, width] = [0, FIRST_RANGE_BUCKETS]; from < buckets; ) {
+    const to = Math.min(buckets, from + width);
+    const parts = await fetchRange(from, to);
+    const load = parts === null ? 8 : Math.max(...parts.map((part) => part.load));
+    width = Math.max(1, Math.floor((to - from) / load));
+    if (parts === null) continue;
+    yield [parts, to / buckets];
+    from = to;
+  }
 }
 
 /** Returns the folder directly inside `parent` that holds the key, or `null` if `parent` itself holds it. */

@@ -47,6 +47,9 @@ test('a user can see and do only what the ACL rules allow', async () => {
     slowlog: {},
     clients: { order: 'Newest', text: '' },
     largest: { from: 0 },
+    traffic: {},
+    hotkeys: {},
+    memory: {},
     tree: {},
     names: {},
     delete: {},
@@ -65,6 +68,8 @@ test('a user can see and do only what the ACL rules allow', async () => {
     Overview: 'info',
     Timeline: 'acl|log',
     Clients: 'client|list',
+    'Hot keys': 'hotkeys|get',
+    Traffic: 'client|list',
     'Slow log': 'slowlog|get',
   })) {
     await go(page, name);

@@ -11,7 +11,7 @@ const RESPONSE_TIMEOUT_MS = 30_000;
  * the browser would send it with the requests of other pages, too.
  */
 const CREDENTIALS = 'kvorum.credentials';
-const KEY_ROUTES = /^v1\/(kv|transaction|command|locks|console\/(largest|tree|names|delete))/;
+const KEY_ROUTES = /^v1\/(kv|transaction|command|locks|console\/(largest|memory|tree|names|delete))/;
 
 /** Emits `change` when the user may have changed or signed out. */
 export const login: EventTarget = new EventTarget();

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
+import { ALL_SEPARATORS } from '../../server/key-tree.ts';
 import { selected } from '../base/api.ts';
 import { changeParams, LINKED_BYTES_MAX, linkTo, type Params } from '../base/place.ts';
 import { Confirm } from '../parts/dialog.tsx';
@@ -16,7 +17,6 @@ import { KeyTree } from './tree.tsx';
 import { COLLECTIONS, STRING, TYPE_NAMES, typeName } from './types.ts';
 
 const MATCH_CHARS_MAX = 1000;
-const ALL_SEPARATORS = ':/';
 const LAYOUTS = { [ALL_SEPARATORS]: 'Tree by : and /', ':': 'Tree by :', '/': 'Tree by /', '': 'Flat list' };
 
 export function KeyBrowser({ session, params }: { session: Session; params: Params }): VNode {

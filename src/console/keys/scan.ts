@@ -1,9 +1,7 @@
 /** Scans the keys of all shards, one range of buckets after the other: see the server's `key-tree.ts`. */
 import type { Views } from '../../server/console/views.ts';
-import type { KeyFilter, KeyRow } from '../../server/key-tree.ts';
+import { type KeyFilter, type KeyRow, scanRanges } from '../../server/key-tree.ts';
 import { ApiError, view } from '../base/api.ts';
-
-const FIRST_RANGE_BUCKETS = 128;
 
 /** What the user is looking for, and where. */
 export interface Scope extends KeyFilter {
@@ -21,14 +19,13 @@ export function filterOf(match: string): Pick<KeyFilter, 'prefix' | 'pattern'> {
 }
 
 /** Yields the parts of each range, and the share of the scan that is done. */
-export async function* scan<Name extends 'tree' | 'names'>(
+export function scan<Name extends 'tree' | 'names' | 'memory'>(
   name: Name,
   { database, buckets, ...filter }: Scope,
   fields: object,
   signal: AbortSignal,
 ): AsyncGenerator<[parts: Views[Name]['parts'], done: number]> {
-  for (let [from, width] = [0, FIRST_RANGE_BUCKETS]; from < buckets; ) {
-    const to = Math.min(buckets, from + width);
+  return scanRanges<Views[Name]['parts']>(buckets, async (from, to) => {
     const response = await view(name, { ...filter, ...fields, from, to }, database).catch(
       (error: unknown) => {
         if (error instanceof ApiError && error.code === 'TOOLONG' && to - from > 1) return null;
@@ -36,12 +33,8 @@ export async function* scan<Name extends 'tree' | 'names'>(
       },
     );
     signal.throwIfAborted();
-    const load = response === null ? 8 : Math.max(...response.parts.map((part) => part.load));
-    width = Math.max(1, Math.floor((to - from) / load));
-    if (response === null) continue;
-    yield [response.parts, to / buckets];
-    from = to;
-  }
+    return response?.parts ?? null;
+  });
 }
 
 /** Returns the name of a key whose row may have only its beginning. */

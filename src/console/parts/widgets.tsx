@@ -44,6 +44,16 @@ export function Bar({ share, warns = false }: { share: number; warns?: boolean }
   );
 }
 
+/** A table cell with a percentage and its bar. */
+export function ShareCell({ part, total }: { part: number; total: number }): VNode {
+  return (
+    <td data-label="Share">
+      {((100 * part) / total).toFixed(1)} %
+      <Bar share={part / total} />
+    </td>
+  );
+}
+
 export function Fact({ name, children }: { name: string; children: ComponentChildren }): VNode {
   return (
     <div>

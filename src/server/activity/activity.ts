@@ -26,6 +26,7 @@ import { Monitors } from './monitors.ts';
 import { RejectionCounts } from './rejection-counts.ts';
 import { SlowLog } from './slow-log.ts';
 import { type Caller, STALL_MS, Stalls } from './stalls.ts';
+import type { TrafficSample } from './traffic-sample.ts';
 import { dataCommandOf } from '../../store/table.ts';
 
 /** Maximum number of quick commands that are timed with one clock reading. */
@@ -105,6 +106,8 @@ export class Activity {
   };
   /** Called before CONFIG RESETSTAT resets any statistics of this node. */
   beforeReset: (() => void) | null = null;
+  /** Set while a sample is being taken. */
+  traffic: TrafficSample | null = null;
   /** The latest session of HOTKEYS, and the same while it is active. */
   hotKeys: HotKeys | null = null;
   #tracking: HotKeys | null = null;

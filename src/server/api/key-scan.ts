@@ -9,7 +9,10 @@ import { HttpError } from '../http/errors.ts';
 import type { Slice } from '../http/turns.ts';
 import {
   FirstRows,
+  type KeyPart,
   type KeyVersion,
+  type MemoryPart,
+  type MemoryQuery,
   type NamesPart,
   type NamesQuery,
   RANGE_MS,
@@ -20,6 +23,7 @@ import {
   type TreePart,
   type TreeQuery,
 } from '../key-tree.ts';
+import { Ranking } from '../ranking.ts';
 import type { KeyRpcRequest, ShardResult } from '../shards/key-rpc.ts';
 import type { ShardNode } from '../shards/node.ts';
 
@@ -48,7 +52,7 @@ export async function scanKeys(
   { store, engine, users }: ShardNode,
   { database, user, query }: KeyRpcRequest<'scan'>,
   inTurn: (slice: Slice) => Promise<ShardResult<void>>,
-): Promise<ShardResult<TreePart | NamesPart>> {
+): Promise<ShardResult<KeyPart>> {
   const { slots } = store.shard;
   const context: ScanContext = {
     store,
@@ -61,7 +65,22 @@ export async function scanKeys(
         throw new HttpError(503, 'TRYAGAIN', 'slots were migrated during the scan; retry');
     },
   };
-  return { slots, found: await ('folders' in query ? scanTree(context, query) : scanNames(context, query)) };
+  if ('folders' in query) return { slots, found: await scanTree(context, query) };
+  return {
+    slots,
+    found: await ('purpose' in query ? scanNames(context, query) : scanMemory(context, query)),
+  };
+}
+
+async function scanMemory(context: ScanContext, query: MemoryQuery): Promise<MemoryPart> {
+  const [prefixes, types] = [new Ranking<null>('bytes'), new Ranking<null>('bytes')];
+  const part = await scan(context, query, (entry) => {
+    const bytes = context.store.databases.at(context.database).bytesOf(entry);
+    const folder = subfolderOf(entry.key, query.prefix, query.separators);
+    if (folder !== null) prefixes.add(folder, null, 1, bytes);
+    types.add(entry.type, null, 1, bytes);
+  });
+  return { ...part, prefixes: prefixes.top(), types: types.top() };
 }
 
 async function scanTree(context: ScanContext, query: TreeQuery): Promise<TreePart> {

@@ -5,10 +5,12 @@
  */
 import type { Entry } from '../../store/keyspace/entry.ts';
 import type { Keyspace } from '../../store/keyspace/keyspace.ts';
+import { callOf } from '../../store/table.ts';
 import { isString, KEY_OVERHEAD_BYTES, typeOf } from '../../store/types/value.ts';
 import type { Caller } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { LongResponses } from '../http/long-responses.ts';
+import { show } from '../http/submission.ts';
 import { ReplyReservation } from '../reply-limit.ts';
 import type { KeyRpcRequest, ListItem, PageBounds, PagePart } from '../shards/key-rpc.ts';
 import { eventIdOf, joinedEventId } from '../watch/event-id.ts';
@@ -88,7 +90,9 @@ const listRoute: Route = {
   async serve(caller, services) {
     const { longResponses } = services;
     const order = services.orderOf(caller.database);
-    requirePermission(caller, 'scan', '0');
+    const scan = callOf(['scan', '0']);
+    requirePermission(caller, ...scan.args);
+    show(caller, scan.command, scan.args);
     while (!caller.reply.sent) {
       const owners = KeyOwners.of(caller);
       if (owners !== null) return sendMergedPage(caller, owners, longResponses);

@@ -490,10 +490,11 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     return this.port.engine.activity.monitors.has(this);
   }
 
-  /** Shows a command to the clients that use MONITOR. */
+  /** Shows a command to the clients that use MONITOR, and to the traffic sample. */
   show(command: Command, args: readonly string[]): void {
     const { engine } = this.port;
-    const { monitors } = engine.activity;
+    const { monitors, traffic } = engine.activity;
+    traffic?.add(command, args, this.nextDatabase, this, 'RESP');
     if (!monitors.none) monitors.show(command, args, this.remoteAddress, engine.now(), this.nextDatabase);
   }
 

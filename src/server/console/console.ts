@@ -13,6 +13,7 @@ import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { Turns } from '../http/turns.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
 import type { NodeActivity } from '../shards/admin/status-types.ts';
+import type { Shards } from '../shards/shards.ts';
 import { VERSION } from '../version.ts';
 import { clientReport } from './clients.ts';
 import { addFiles } from './files.ts';
@@ -21,6 +22,7 @@ import { MemberReports } from './members.ts';
 import { addNewcomerRoute } from './newcomer.ts';
 import { addViewRoutes, type Running } from './routes.ts';
 import { Timeline } from './timeline.ts';
+import { TrafficSampler } from './traffic.ts';
 import { CLIENT_ORDERS, type ClientOrder, type NodeReport, type Reports } from './views.ts';
 
 /** Name of the RPC between nodes. Its body is the topic, and its arguments after spaces. */
@@ -39,6 +41,7 @@ export interface ConsoleOptions extends UserRouteOptions {
 export class WebConsole {
   readonly timeline: Timeline = new Timeline();
   #running: (Running & { readonly history: History }) | null = null;
+  #members: MemberReports | null = null;
   #stopSampling: (() => void) | null = null;
 
   addRoutes(app: FastifyInstance, options: ConsoleOptions): void {
@@ -50,6 +53,7 @@ export class WebConsole {
       if (id === this.#running?.driver.id) return this.#report(topic, disk);
       return JSON.parse(String(await transport.ask(id, CONSOLE_RPC, Buffer.from(topic), signal)));
     });
+    this.#members = members;
     addFiles(app);
     addViewRoutes(app, { ...options, members, running: () => this.#running });
     addNewcomerRoute(app, membership, hasSecret);
@@ -70,16 +74,18 @@ export class WebConsole {
       : { rates: { reads: last.reads, writes: last.writes, rejected: last.refused } };
   }
 
-  /** Call when the client port exists. */
-  attach(running: Running): void {
+  /** Call after {@link addRoutes}, when the client port exists. */
+  attach(running: Omit<Running, 'traffic'>): void {
     const history = new History(running.driver.activity, this.timeline, systemClock);
-    this.#running = { ...running, history };
+    const traffic = new TrafficSampler(running.port.shards as Shards, this.#members as MemberReports);
+    this.#running = { ...running, history, traffic };
     this.#stopSampling = systemClock.every(SAMPLE_MS, () => history.sample());
   }
 
   async #report(topic: string, disk: DiskMeter): Promise<Reports[keyof Reports]> {
     const running = this.#running;
     if (running === null) throw new HttpError(503, 'starting', 'this node is starting');
+    if (topic === 'traffic') return [await running.traffic.ofNode()];
     if (topic === 'timeline') return this.timeline.events;
     if (topic === 'slowlog')
       return running.driver.activity.slowLog.entries
@@ -88,7 +94,7 @@ export class WebConsole {
     const [, order = '', text = ''] = /^clients (\w+) (.*)$/s.exec(topic) ?? [];
     if (Object.hasOwn(CLIENT_ORDERS, order)) return [clientReport(running.port, order as ClientOrder, text)];
     if (topic !== 'state')
-      throw invalidRequest(`unknown topic ${topic}; expected state, timeline, slowlog or clients`);
+      throw invalidRequest(`unknown topic ${topic}; expected state, timeline, slowlog, traffic or clients`);
     await disk.refresh();
     return stateOf(running, running.history, disk);
   }

@@ -8,13 +8,11 @@ import type { Caller } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import {
   DELETED_KEYS_MAX,
+  type KeyPart,
+  type KeyQuery,
   type KeyVersion,
-  type NamesPart,
-  type NamesQuery,
   OPEN_FOLDERS_MAX,
   ROW_NAME_BYTES_MAX,
-  type TreePart,
-  type TreeQuery,
 } from '../key-tree.ts';
 import type { KeyRpcResponse } from '../shards/key-rpc.ts';
 import { ShardError } from '../shards/node.ts';
@@ -35,9 +33,9 @@ const SCAN_FIELDS = {
 
 type Fields = Readonly<Record<string, Schema>>;
 
+export const MEMORY_FIELDS: Fields = { ...SCAN_FIELDS, separators: { ...BYTE_STRING, maxLength: 2 } };
 export const TREE_FIELDS: Fields = {
-  ...SCAN_FIELDS,
-  separators: { ...BYTE_STRING, maxLength: 2 },
+  ...MEMORY_FIELDS,
   folders: {
     type: 'array',
     minItems: 1,
@@ -55,10 +53,10 @@ export const DELETE_FIELDS: Fields = {
 };
 
 /** Resolves to one part for each shard. */
-export async function scanShards(caller: Caller): Promise<{ parts: (TreePart | NamesPart)[] }> {
+export async function scanShards(caller: Caller): Promise<{ parts: KeyPart[] }> {
   const { request, user, database } = caller;
   requirePermission(caller, 'scan', '0');
-  const query = request.body as TreeQuery | NamesQuery;
+  const query = request.body as KeyQuery;
   const rpc = { type: 'scan', database, user: user.name, query } as const;
   const owners = KeyOwners.of(caller);
   if (owners !== null) {

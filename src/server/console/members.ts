@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import type { NodeId } from '../../raft/types.ts';
 import { probeNode } from '../../transport/node-request.ts';
 import type { MemberStatus, NodeStatus } from '../status.ts';
+import { TRAFFIC_MS } from '../traffic.ts';
 import { SeenSamples } from './seen-samples.ts';
 import type { Collected, NodeReport, Overview, Reports } from './views.ts';
 
@@ -51,7 +52,7 @@ export class MemberReports {
   }
 
   async collect<Topic extends Exclude<keyof Reports, 'state'>>(
-    { members }: NodeStatus,
+    { members }: Pick<NodeStatus, 'members'>,
     topic: Topic,
     ...args: string[]
   ): Promise<Collected<Reports[Topic][number]>> {
@@ -83,7 +84,7 @@ export class MemberReports {
     const name = `${id} ${query}`;
     let report = this.#inFlight.get(name);
     if (report === undefined) {
-      const signal = AbortSignal.timeout(REPORT_MS_MAX);
+      const signal = AbortSignal.timeout(REPORT_MS_MAX + (topic === 'traffic' ? TRAFFIC_MS : 0));
       // An RPC checks its abort signal only once it has a connection.
       const late = once(signal, 'abort').then(() => 'late');
       report = Promise.race([late, this.#ask(id, query, signal).catch(() => 'failed')]).finally(() =>

@@ -1,11 +1,12 @@
 /**
- * The routes under `/v1/console/`, only for the page of the same release. Each requires permission for the
- * Redis command that returns the same information. All are `POST` with JSON, which a cross-origin page can't
- * make a browser send.
+ * The routes under `/v1/console/`, only for the page and `kvorum top` of the same release. Each requires
+ * permission for the Redis command that returns the same information. All are `POST` with JSON, which a
+ * cross-origin page can't make a browser send.
  */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import { maySeeName } from '../activity/sampled-call.ts';
 import type { Command, PortContext } from '../commands/context.ts';
 import { describedCommands } from '../commands/described.ts';
 import { resolve } from '../commands/table.ts';
@@ -22,11 +23,19 @@ import { HttpError } from '../http/errors.ts';
 import type { Turns } from '../http/turns.ts';
 import type { Shards } from '../shards/shards.ts';
 import { strictObject, type Schema } from '../validation.ts';
-import { DELETE_FIELDS, deleteUnchanged, NAMES_FIELDS, scanShards, TREE_FIELDS } from './keys.ts';
+import {
+  DELETE_FIELDS,
+  deleteUnchanged,
+  MEMORY_FIELDS,
+  NAMES_FIELDS,
+  scanShards,
+  TREE_FIELDS,
+} from './keys.ts';
 import { largestKeys } from './largest-keys.ts';
 import { LOCAL_COMMANDS, runLocal } from './local-commands.ts';
 import type { MemberReports } from './members.ts';
 import { shardsView } from './shards.ts';
+import type { TrafficSampler } from './traffic.ts';
 import { CLIENT_FILTER_BYTES_MAX, CLIENT_ORDERS, type Views } from './views.ts';
 
 const BODY_BYTES_MAX = 16 * 1024;
@@ -39,6 +48,7 @@ export interface Running {
   readonly driver: Driver;
   readonly port: PortContext;
   readonly store: StateMachine;
+  readonly traffic: TrafficSampler;
   /** The node's `--memory`. */
   readonly memoryBytes: number;
 }
@@ -132,6 +142,9 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     },
   );
 
+  add('traffic', 'node', traffic);
+  add('hotkeys', 'node', hotKeys);
+  add('memory', 'data', memory, MEMORY_FIELDS);
   add('tree', 'data', (caller) => scanShards(caller) as Promise<Views['tree']>, TREE_FIELDS);
   add('names', 'data', (caller) => scanShards(caller) as Promise<Views['names']>, NAMES_FIELDS);
   add('delete', 'data', deleteUnchanged, DELETE_FIELDS);
@@ -139,6 +152,28 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     from: { type: 'integer', minimum: 0, maximum: BUCKET_COUNT },
   });
   add('local', 'node', local, { args: { type: 'array', minItems: 1, items: { type: 'string' } } });
+}
+
+async function traffic(caller: Caller & Running): Promise<Views['traffic']> {
+  demand(caller, ['CLIENT', 'LIST']);
+  demand(caller, ['INFO']);
+  return { ...(await caller.traffic.ofCluster()), keys: [] };
+}
+
+async function hotKeys(caller: Caller & Running): Promise<Views['hotkeys']> {
+  demand(caller, ['HOTKEYS', 'GET']);
+  const sample = await caller.traffic.ofCluster();
+  const user = caller.users.current(caller.user);
+  const keys = sample.keys.filter(
+    ({ item }) => user !== undefined && maySeeName(user.permissions, item.key, item.database),
+  );
+  return { ...sample, clients: [], commands: [], keys };
+}
+
+async function memory(caller: Caller): Promise<Views['memory']> {
+  const { parts } = await scanShards(caller);
+  if (parts.every((part) => 'prefixes' in part)) return { parts };
+  throw HttpError.of('ERR a shard runs an older release, which cannot report memory by prefix; upgrade it');
 }
 
 function largest(caller: Caller & Running, turns: Turns): Promise<Views['largest']> {

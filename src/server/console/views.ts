@@ -4,8 +4,9 @@
  * send each other {@link Reports}: fields may be added, but not changed.
  */
 import type { Described } from '../commands/hints.ts';
-import type { NamesPart, TreePart } from '../key-tree.ts';
+import type { MemoryPart, NamesPart, TreePart } from '../key-tree.ts';
 import type { ClusterSummary, ShardSummary } from '../shards/admin/status-types.ts';
+import type { Traffic } from '../traffic.ts';
 
 export interface Views {
   readonly session: Session;
@@ -14,10 +15,14 @@ export interface Views {
   readonly timeline: Collected<TimelineEvent>;
   readonly slowlog: Collected<SlowEntry> & { readonly slowerThanMicroseconds: number };
   readonly clients: Collected<ClientReport>;
+  /** The first has no keys, and the second has only keys. */
+  readonly traffic: Traffic;
+  readonly hotkeys: Traffic;
   readonly largest: LargestKeys;
   /** One part for each shard. */
   readonly tree: { readonly parts: readonly TreePart[] };
   readonly names: { readonly parts: readonly NamesPart[] };
+  readonly memory: { readonly parts: readonly MemoryPart[] };
   /** `problem`: why some of the keys may not have been deleted, other than that they have changed. */
   readonly delete: { readonly deleted: number; readonly problem: string | null };
   /** `local`: names of the commands that `local-commands.ts` runs. */
@@ -34,6 +39,7 @@ export interface Reports {
   readonly timeline: readonly TimelineEvent[];
   readonly slowlog: readonly SlowEntry[];
   readonly clients: readonly [ClientReport];
+  readonly traffic: readonly [Traffic];
 }
 
 export interface Session {

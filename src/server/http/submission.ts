@@ -87,9 +87,14 @@ export function submitWaiting(caller: Caller, call: Call): Promise<Json> {
   return new Submission(caller, requestOf, call).run();
 }
 
-/** Shows a command to the clients that use MONITOR. */
-export function show({ engine, request, database }: Caller, command: Command, args: readonly string[]): void {
-  const { monitors } = engine.activity;
+/** Shows a command to the clients that use MONITOR, and to the traffic sample. */
+export function show(
+  { engine, request, database, user }: Caller,
+  command: Command,
+  args: readonly string[],
+): void {
+  const { monitors, traffic } = engine.activity;
+  traffic?.add(command, args, database, { remoteAddress: addressOf(request), userName: user.name }, 'HTTP');
   if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now(), database);
 }
 

@@ -4,7 +4,7 @@
  */
 import type { Ranges } from '../../store/slots/ranges.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
-import type { NamesPart, NamesQuery, TreePart, TreeQuery } from '../key-tree.ts';
+import type { KeyPart, KeyQuery } from '../key-tree.ts';
 
 /** A key's metadata. */
 export interface KeyMetadata {
@@ -93,7 +93,7 @@ export interface KeyRpcs {
     ShardResult<KeyMetadata | null>,
   ];
   /** A query of the console's key browser, on the keys that `user` may read. */
-  scan: [Read & { user: string; query: TreeQuery | NamesQuery }, ShardResult<TreePart | NamesPart>];
+  scan: [Read & { user: string; query: KeyQuery }, ShardResult<KeyPart>];
   /** Resolves the cursor of a long key to the full key, if the shard has a key with the same prefix. */
   cursor: [Read & { cursor: string }, ShardResult<string | null> | 'sorting'];
   page: [

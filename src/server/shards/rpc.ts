@@ -16,6 +16,7 @@ import type { LeaseProgress, Migration, Position, ShardRecord, ShardState } from
 import type { LockQuery, LockView } from '../engine/lock-view.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import type { MemberStatus } from '../status.ts';
+import type { Traffic } from '../traffic.ts';
 import { rpcErrorOf } from '../../transport/rpc.ts';
 import type { CrossSlotReport } from './cross-slot.ts';
 import type { KeyRpcResponse, KeyRpcRequest } from './key-rpc.ts';
@@ -178,6 +179,8 @@ export interface ShardRpcs {
   /** Returns the data size of each slot, in bytes. */
   weights: [object, readonly number[]];
   crossSlot: [object, CrossSlotReport];
+  /** Samples the traffic of all members. The result is null while the node starts. */
+  traffic: [object, Traffic | null];
   keys: [{ about: KeyRpcRequest }, KeyRpcResponse['result']];
   /** Like `keys`, for the type `scan`. Release 0.4.0 rejects an unknown type properly only at this level. */
   scan: ShardRpcs['keys'];

@@ -52,6 +52,7 @@ import { RemoteKeys } from './proxy/remote-keys.ts';
 import { ShardProxy } from './proxy/shard-proxy.ts';
 import { ScriptCopier } from './proxy/script-copier.ts';
 import { Sessions } from './proxy/sessions.ts';
+import type { Traffic } from '../traffic.ts';
 import { SlotOwners } from './proxy/slot-owners.ts';
 import { FanOutCommands } from './proxy/fan-out.ts';
 import { Transactions } from './proxy/transactions.ts';
@@ -89,6 +90,7 @@ export class Shards {
   readonly remoteKeys: RemoteKeys;
   readonly crossSlot: CrossSlotCounts = new CrossSlotCounts();
   clients: ClientPortHooks | null = null;
+  sampleTraffic: (() => Promise<Traffic>) | null = null;
   /** Whether the cluster has other shards. Cached because it is checked for every request. */
   isSharded = false;
   readonly #deadlines: DeadlineChecker;
@@ -308,6 +310,8 @@ export class Shards {
         return this.remoteKeys.respondWithLock(rpc);
       case 'weights':
         return this.#weights();
+      case 'traffic':
+        return this.sampleTraffic?.() ?? null;
       case 'crossSlot':
         return this.crossSlot.report(this.clients?.redirected() ?? []);
       default:

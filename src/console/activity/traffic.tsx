@@ -1,0 +1,104 @@
+/** The clients, commands and keys with the most requests, in the whole cluster. */
+import type { ComponentChildren, VNode } from 'preact';
+import type { Traffic } from '../../server/traffic.ts';
+import { view } from '../base/api.ts';
+import { shown } from '../base/bytes.ts';
+import { rate, size } from '../base/format.ts';
+import { linkTo } from '../base/place.ts';
+import { useLoad } from '../base/use-load.ts';
+import { KeyName } from '../keys/key-name.tsx';
+import { Missing, Pending, ShareCell, Table } from '../parts/widgets.tsx';
+
+const ROWS_MAX = 20;
+
+export function TrafficPage(): VNode {
+  return (
+    <Sampled name="traffic">
+      {({ clients, commands, total }) => (
+        <>
+          <Rates of="Client" rows={clients} total={total}>
+            {({ name, host, user, protocol }) => (
+              <>
+                <p class="data">
+                  <strong>{shown(name || host)}</strong>
+                </p>
+                <small class="data">
+                  {[name && host, `user ${shown(user)}`, protocol].filter(Boolean).join(' · ')}
+                </small>
+              </>
+            )}
+          </Rates>
+          <Rates of="Command" rows={commands} total={total}>
+            {(command) => <code>{command}</code>}
+          </Rates>
+        </>
+      )}
+    </Sampled>
+  );
+}
+
+export function HotKeysPage(): VNode {
+  return (
+    <Sampled name="hotkeys">
+      {({ keys, total }) => (
+        <Rates of="Key" rows={keys} total={total}>
+          {({ key, database }) => (
+            <>
+              <a class="data" href={linkTo('keys', { db: `${database}`, key })}>
+                <KeyName name={key} />
+              </a>{' '}
+              {database !== 0 && <span class="badge">database {database}</span>}
+            </>
+          )}
+        </Rates>
+      )}
+    </Sampled>
+  );
+}
+
+function Sampled({
+  name,
+  children,
+}: {
+  name: 'traffic' | 'hotkeys';
+  children: (traffic: Traffic) => VNode;
+}): VNode {
+  const loaded = useLoad(() => view(name), [name], 'live');
+  const { data } = loaded;
+  return (
+    <>
+      <Pending of={loaded} />
+      <Missing nodes={data?.missing} />
+      {data && <p class="muted">Commands on all nodes, sampled for one second: {rate(data.total)}.</p>}
+      {data && children(data)}
+    </>
+  );
+}
+
+function Rates<Item>(props: {
+  of: string;
+  rows: readonly { id: string; item: Item; count: number; bytes: number }[];
+  total: number;
+  children: (item: Item) => ComponentChildren;
+}): VNode {
+  const title = `By ${props.of.toLowerCase()}`;
+  return (
+    <section class="card">
+      <h2>{title}</h2>
+      {props.rows.length === 0 ? (
+        <p class="empty">Nothing in this sample.</p>
+      ) : (
+        <Table name={title} class="labelled ranking" columns={[props.of, 'Commands', 'Received', 'Share']}>
+          {props.rows.slice(0, ROWS_MAX).map(({ id, item, count, bytes }) => (
+            <tr key={id}>
+              <td>{props.children(item)}</td>
+              <td data-label="Commands">{rate(count)}</td>
+              <td data-label="Received">{size(bytes)}/s</td>
+              <ShareCell part={count} total={props.total} />
+            </tr>
+          ))}
+        </Table>
+      )}
+    </section>
+  );
+}
