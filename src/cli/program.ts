@@ -25,6 +25,7 @@ import { shardCommand } from './shard/commands.ts';
 import { lockCommand, locksCommand, watchCommand } from './shell/commands.ts';
 import { type TargetFlags, withTargetOptions } from './target/options.ts';
 import { clusterTargetOf, operatorTargetOf, READ_ONLY } from './target/target.ts';
+import { topCommand } from './top/commands.ts';
 import type { CompareFlags, ExportFlags, ImportFlags } from './transfer/flags.ts';
 import { withLiveOptions, withRedisOptions } from './transfer/live-options.ts';
 import type { ReplFlags } from './repl/repl.ts';
@@ -81,6 +82,7 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(devCommand());
   kvorum.addCommand(statusCommand());
   kvorum.addCommand(doctorCommand());
+  kvorum.addCommand(topCommand());
   kvorum.addCommand(clusterCommand());
   kvorum.addCommand(shardCommand());
   kvorum.addCommand(checkCommand());

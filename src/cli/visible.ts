@@ -18,8 +18,8 @@ export function visibleBytes(bytes: string): string {
   const buffer = Buffer.from(bytes, 'latin1');
   if (!isUtf8(buffer)) return visible(bytes);
   const text = buffer.toString('utf8');
-  const shown = visible(text);
-  return shown === text ? bytes : Buffer.from(shown, 'utf8').toString('latin1');
+  const escaped = visible(text);
+  return escaped === text ? bytes : Buffer.from(escaped, 'utf8').toString('latin1');
 }
 
 /** Quotes a key or value, so that it stays on one line and cannot control a terminal. */
@@ -27,6 +27,15 @@ export function quotedBytes(bytes: string | Uint8Array): string {
   return typeof bytes === 'string'
     ? visible(JSON.stringify(bytes))
     : quoted(Buffer.from(bytes).toString('latin1'));
+}
+
+/** Bytes as the HTTP API encodes them. */
+export type JsonBytes = string | { readonly base64: string };
+
+/** Quotes a name or value unless it is one printable word. */
+export function shown(bytes: JsonBytes): string {
+  if (typeof bytes !== 'string') return quotedBytes(Buffer.from(bytes.base64, 'base64'));
+  return /^[!#-~]+$/.test(bytes) ? bytes : quotedBytes(bytes);
 }
 
 export interface JsonFlag {

@@ -171,7 +171,7 @@ export function jsonLength(bytes: string): number {
 }
 
 /** A byte string as JSON. */
-export function jsonText(bytes: string): Json {
+export function jsonText(bytes: string): string | { readonly base64: string } {
   const buffer = Buffer.from(bytes, 'latin1');
   return isUtf8(buffer) ? buffer.toString('utf8') : { base64: buffer.toString('base64') };
 }

@@ -90,6 +90,10 @@ test('the Redis commands of users.md and slow-requests.md', async () => {
   expect(await call(node(), 'ACL', 'DELUSER', 'shop')).toBe(1);
 });
 
+test('load.md', async () => {
+  await follow('docs/operations/load.md');
+});
+
 withCurl('sessions.md', async () => {
   await follow('docs/guides/sessions.md');
 });

@@ -1,5 +1,8 @@
 /** What a node reports about the commands of its clients, wherever they run. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { MAIN } from '../support/build.ts';
+import { run } from '../support/processes.ts';
+import { repeatDuringTest } from '../support/repeat.ts';
 import { connectTo } from '../support/resources.ts';
 import { call, lines, type RespClient, type WireReply } from '../support/resp-client.ts';
 import { type NodeProcess, scrape, urlOf } from './cluster.ts';
@@ -71,6 +74,7 @@ describe('HOTKEYS', () => {
     await admin.call('HOTKEYS', 'START', 'METRICS', '2', 'CPU', 'NET', 'COUNT', '2');
     await client.send([...lines('GET large', 'GET k'), ['EVAL', 'for i = 1, 2e6 do end', '1', 'costly']]);
     await (await fetch(`${urlOf(nodes[tracker])}/v1/kv/large`)).text();
+    expect(await admin.call('INFO')).toContain('hotkeys-tracking-active:1');
     await admin.call('HOTKEYS', 'STOP');
     await client.call('GET', 'large');
     const report = await hotKeysOf(admin);
@@ -119,5 +123,56 @@ describe('HOTKEYS', () => {
     ['METRICS 1 CPU SLOTS 2 7 7', 'duplicate slot'],
   ])('START %s is rejected', async (options, error) => {
     expect(await call(nodes.leader, 'HOTKEYS', 'START', ...options.split(' '))).toContain(error);
+  });
+});
+
+describe('kvorum top', () => {
+  const AS_EVE = ['--user', 'eve', '--password', 'secret'];
+  const top = (...args: string[]): Promise<string> =>
+    run(process.execPath, [MAIN, 'top', ...args, '--url', urlOf(nodes['other shard'])]);
+  const json = async (...args: string[]): Promise<unknown> => JSON.parse(await top(...args, '--json'));
+
+  beforeAll(
+    async () => void (await call(nodes.leader, 'ACL', 'SETUSER', 'eve', 'on', '>secret', '~eve:*', '+@all')),
+  );
+
+  test('memory adds up the keys of all shards that the user may read', async () => {
+    const client = await connectTo(nodes.leader);
+    await client.send(
+      lines('SELECT 1', `SET \xff\n:1 ${'x'.repeat(9000)}`, 'SET eve:{a} 1', 'SET eve:{b} 1', 'SADD s 1'),
+    );
+    expect(await json('memory', '--db', '1')).toMatchObject({
+      keys: 4,
+      prefixes: [{ prefix: { base64: '/wo6' } }, { prefix: 'eve:', keys: 2 }],
+      other: { keys: 1 },
+      types: [{ type: 'string', keys: 3 }, { type: 'set' }],
+    });
+    expect(await top('memory', '--db', '1')).toContain(String.raw`"\xff\n:"`);
+    expect(await json('memory', '--db', '1', ...AS_EVE)).toMatchObject({
+      keys: 2,
+      prefixes: [{ prefix: 'eve:' }],
+    });
+  });
+
+  test("keys and clients include another shard's proxy and HTTP, and name a node that is down", async () => {
+    const client = await connectTo(nodes.follower);
+    await client.call('CLIENT', 'SETNAME', 'noisy');
+    await sharded.shards.get('s2')!.kill(await sharded.shards.get('s2')!.follower());
+    repeatDuringTest(async () => {
+      await client.send(Array.from({ length: 10 }, () => ['GET', 'hot\x1b[2J\n']));
+      await (await fetch(`${urlOf(nodes.follower)}/v1/kv/eve:1`)).text();
+    });
+    const sample = (...args: string[]): Promise<string> => top(...args, '--seconds', '1');
+    const [keys, permitted, clients] = await Promise.all([
+      sample('keys'),
+      sample('keys', ...AS_EVE),
+      sample('clients', '--json'),
+    ]);
+    expect(keys.split('\n')[1]).toContain(String.raw`"hot\u001b[2J\n"`);
+    expect(permitted.trim().split('\n').slice(1)).toEqual([expect.stringMatching(/ eve:1$/)]);
+    expect(JSON.parse(clients)).toMatchObject({
+      clients: [{ name: 'noisy', host: '127.0.0.1' }, { protocol: 'HTTP' }],
+      missing: [expect.stringMatching(/ of s2$/)],
+    });
   });
 });

@@ -104,7 +104,7 @@ export function watchCommand(): Command {
   return withTargetOptions(command);
 }
 
-function databaseOption(): Option {
+export function databaseOption(): Option {
   return new Option('--db <number>', 'the database (default: that of the URL, or 0)').argParser((text) =>
     readInteger(text, 0, 2 ** 16),
   );
@@ -178,7 +178,7 @@ function readLimit(text: string): number {
   return readInteger(text, 1, 2 ** 31);
 }
 
-function readInteger(text: string, min: number, max: number): number {
+export function readInteger(text: string, min: number, max: number): number {
   if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
   throw new InvalidArgumentError(`Use a whole number from ${min} to ${max}.`);
 }
