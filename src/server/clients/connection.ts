@@ -86,7 +86,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   lastCommand = 'NULL';
   commandCount = 0;
   receivedBytes = 0;
-  sentBytes = 0;
   noEvict = false;
   noTouch = false;
   tracker: Tracker | null = null;
@@ -136,6 +135,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   /** The bytes currently charged to the memory budget for state, and for accepted requests. */
   #countedState = 0;
   #countedAccepted = 0;
+  /** Bytes written to the socket. */
+  #sentBytes = 0;
   /** The last byte was handed to the socket. */
   #finished = false;
   /** Reading from the socket is paused. */
@@ -316,6 +317,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     return this.writer.length + this.#output.unsent;
   }
 
+  get replyBytes(): number {
+    return this.#sentBytes + this.writer.length;
+  }
+
   get blocked(): boolean {
     return this.keyWait.begun || this.#waits;
   }
@@ -407,7 +412,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   send(bytes: Uint8Array): Promise<void> {
     this.#flush(true);
     this.port.statistics.outputBytes += bytes.length;
-    this.sentBytes += bytes.length;
+    this.#sentBytes += bytes.length;
     return new Promise((resolve, reject) => {
       this.#output.write(bytes, (error) => (error ? reject(error) : resolve()));
     });
@@ -552,7 +557,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get progress(): number {
     const { outputBytes } = this;
-    return outputBytes > this.inputBytes ? this.sentBytes - this.#output.unsent : this.activeAt;
+    return outputBytes > this.inputBytes ? this.#sentBytes - this.#output.unsent : this.activeAt;
   }
 
   get holds(): string {
@@ -734,7 +739,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     else writer.moveTo(this.#output, all ? Infinity : piece);
     const bytes = before - writer.length;
     this.port.statistics.outputBytes += bytes;
-    this.sentBytes += bytes;
+    this.#sentBytes += bytes;
     if (this.#output.unsent > piece) backPressure.awaitDrain(true);
     else if (bytes >= piece) {
       // The client reads as fast as this node writes, so yield to let other connections run in between.

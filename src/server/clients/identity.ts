@@ -39,7 +39,7 @@ export class Identity implements ClientIdentity, Requester {
   }
 
   get replyBytes(): number {
-    return this.#connection.sentBytes + this.#connection.writer.length;
+    return this.#connection.replyBytes;
   }
 
   get userName(): string {

@@ -359,7 +359,7 @@ export function describeSession(connection: ClientConnection): string {
     ['lib-ver', connection.libraryVersion],
     ['io-thread', 0],
     ['tot-net-in', connection.receivedBytes],
-    ['tot-net-out', connection.sentBytes],
+    ['tot-net-out', connection.replyBytes],
     ['tot-cmds', connection.commandCount],
   ];
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');

@@ -48,10 +48,10 @@ export interface ClientConnection extends Subscriber {
   readonly activeAt: number;
   /** The command that runs or ran last, as COMMAND names it. */
   readonly lastCommand: string;
-  /** Commands and bytes received, and bytes written to the socket, since the client connected. */
+  /** Commands and bytes received, and bytes of replies and messages, since the client connected. */
   readonly commandCount: number;
   readonly receivedBytes: number;
-  readonly sentBytes: number;
+  readonly replyBytes: number;
   /** Whether the command that runs now is part of a transaction, so that its reply can't come `later`. */
   readonly inTransaction: boolean;
   /** Commands queued since MULTI; -1 outside a transaction. */

@@ -36,7 +36,7 @@ function viewOf(connection: ClientConnection, now: number): ClientView {
     idleMs: Math.round(now - connection.activeAt),
     bytes: inputBytes + queuedBytes + outputBytes,
     commands: connection.commandCount,
-    networkBytes: connection.receivedBytes + connection.sentBytes,
+    networkBytes: connection.receivedBytes + connection.replyBytes,
   };
 }
 
