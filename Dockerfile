@@ -6,17 +6,16 @@ WORKDIR /app
 COPY package.json package-lock.json ./
 # Without scripts: the only one fetches a Node binary, and the base image has its own.
 RUN npm ci --ignore-scripts --no-audit --no-fund
-COPY tsconfig.json tsconfig.build.json ./
+COPY LICENSE tsconfig.json tsconfig.build.json ./
 COPY scripts/build scripts/build
 COPY src src
-RUN node scripts/build/main.ts
+RUN node scripts/build/main.ts --install /installation
 RUN mkdir /data
 
 FROM ${BASE_IMAGE}
 ENV NODE_ENV=production KVORUM_HOST=0.0.0.0 KVORUM_PORT=6380 KVORUM_HTTP_PORT=7380 KVORUM_DATA_DIR=/data
 WORKDIR /app
-COPY package.json LICENSE ./
-COPY --from=build /app/dist dist
+COPY --from=build /installation ./
 COPY --from=build --chown=node:node /data /data
 RUN ln -s /app/dist/cli/main.js /usr/local/bin/kvorum
 USER node

@@ -2,8 +2,9 @@
  * Bundles the sources into `dist`, because loading a thousand small modules takes most of the startup time of
  * a node.
  *
- * Every imported package is bundled, and its licence shipped. The code is not minified, so stack traces show
- * the names of the sources.
+ * The `dependencies` are loaded from `node_modules`, where users can audit and update them. Every other
+ * package is bundled, and its licence shipped. The code is not minified, so stack traces show the names of
+ * the sources.
  *
  * With `NODE_OPTIONS=--enable-source-maps`, they also show the files and lines of `src`. Lua's WebAssembly is
  * inlined, because the state machine must load no file after its import: applications bundle the library, and
@@ -12,14 +13,14 @@
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, relative } from 'node:path';
-import { build, type BuildOptions, type Plugin, type RolldownOutput } from 'rolldown';
+import { dirname, join } from 'node:path';
+import { build, type Plugin } from 'rolldown';
 import { PROGRAMS } from '../../src/server/package-files.ts';
 import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
-import { componentsOf } from './components.ts';
-import { licensesOf } from './licenses.ts';
+import { componentsOf, noticesOf } from './components.ts';
+import { dependenciesOf } from './dependencies.ts';
+import type { Component } from './licenses.ts';
 import { privateMembers } from './private-members.ts';
-import { sbomOf } from './sbom.ts';
 
 /**
  * Entry points, in groups that share no chunks: fewer, larger chunks load faster. `check-runtime` gets a
@@ -43,40 +44,10 @@ const COMMAND_CHUNKS = [
   { name: 'commands', test: /src\/server\/commands\/table\.ts$/ },
 ];
 
-/**
- * Packages that kvorum or fastify `require` late or never. Each gets its own file, which is loaded only on
- * demand.
- */
-const LAZY_PACKAGES = [
-  'undici',
-  '@fastify/ajv-compiler',
-  '@fastify/fast-json-stringify-compiler',
-  'light-my-request',
-];
-const LAZY_REQUIRE = new RegExp(
-  `createRequire\\(import\\.meta\\.url\\)(?=\\('(?:${LAZY_PACKAGES.join('|')})'\\))`,
-  'g',
-);
-
 /** As globals, these are getters that V8 calls on each use. */
 const IMPORTED_GLOBALS: Record<string, [module: string, name: string]> = {
   Buffer: ['node:buffer', 'Buffer'],
   performance: ['node:perf_hooks', 'performance'],
-};
-
-/** Redirects `require` of one of the `LAZY_PACKAGES` to that package's own file. */
-const lazyPackages: Plugin = {
-  name: 'lazy-packages',
-  transform: {
-    filter: { id: /\.ts$/, code: 'createRequire' },
-    // The replacement moves no lines, so the source map stays valid.
-    handler: (code) => ({ code: code.replaceAll(LAZY_REQUIRE, 'require'), map: null }),
-  },
-  resolveId: {
-    filter: { id: new RegExp(`^(?:${LAZY_PACKAGES.join('|')})$`) },
-    handler: (name, _importer, { kind }) =>
-      kind === 'require-call' ? { id: `../packages/${basename(name)}.cjs`, external: 'absolute' } : null,
-  },
 };
 
 /** Turns the Lua interpreter into JavaScript, the only kind of file that every bundler handles by default. */
@@ -109,52 +80,37 @@ const swaggerFiles: Plugin = {
   },
 };
 
-/** Builds the checkout at `root`. Leaves the type declarations in `dist` alone. */
-export async function bundle(root: string): Promise<void> {
+/** Builds the checkout at `root`, and returns the bundled packages. Leaves the type declarations alone. */
+export async function bundle(root: string): Promise<Component[]> {
   const dist = join(root, 'dist');
-  const generate = ({ output, transform, ...options }: BuildOptions): Promise<RolldownOutput> =>
-    build({
-      ...options,
-      cwd: root,
-      platform: 'node',
-      // Node 22 has no `await using`.
-      transform: { ...transform, target: 'es2024' },
-      onLog: (level, log, report) => report(level === 'warn' ? 'error' : level, log),
-      checks: { pluginTimings: false },
-      output: {
-        ...output,
-        dir: dist,
-        comments: { legal: true, annotation: false, jsdoc: false },
-        // V8 keeps the source in the heap, with two bytes per character unless all are ASCII.
-        minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
-      },
-      write: false,
-    });
-  const results = await Promise.all([
-    ...GROUPS.map((names) =>
-      generate({
+  const results = await Promise.all(
+    GROUPS.map((names) =>
+      build({
+        cwd: root,
         input: Object.fromEntries(names.map((name) => [name, join(root, 'src', `${name}.ts`)])),
-        plugins: [lazyPackages, inlineLua, swaggerFiles, names === PROGRAMS && privateMembers],
-        transform: { inject: names === PROGRAMS ? IMPORTED_GLOBALS : {} },
-        // Chunks must be exactly one folder below `dist`, because `package-files.ts` locates files relative
-        // to them.
+        platform: 'node',
+        external: new RegExp(`^(?:${dependenciesOf(root).join('|')})(?:/|$)`),
+        plugins: [inlineLua, swaggerFiles, names === PROGRAMS && privateMembers],
+        // Node 22 has no `await using`.
+        transform: { inject: names === PROGRAMS ? IMPORTED_GLOBALS : {}, target: 'es2024' },
+        onLog: (level, log, report) => report(level === 'warn' ? 'error' : level, log),
+        checks: { pluginTimings: false },
         output: {
+          dir: dist,
+          // Chunks must be exactly one folder below `dist`, because `package-files.ts` locates files relative
+          // to them.
           chunkFileNames: 'chunks/[name]-[hash].js',
           sourcemap: true,
           sourcemapExcludeSources: true,
           codeSplitting: { groups: names === PROGRAMS ? COMMAND_CHUNKS : [] },
+          comments: { legal: true, annotation: false, jsdoc: false },
+          // V8 keeps the source in the heap, with two bytes per character unless all are ASCII.
+          minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
         },
+        write: false,
       }),
     ),
-    generate({
-      input: Object.fromEntries(LAZY_PACKAGES.map((name) => [basename(name), name])),
-      output: {
-        format: 'cjs',
-        entryFileNames: 'packages/[name].cjs',
-        chunkFileNames: 'packages/[name]-[hash].cjs',
-      },
-    }),
-  ]);
+  );
   const output = results.flatMap((result) => result.output);
   const files = new Map(
     output.map((file) => [file.fileName, file.type === 'chunk' ? file.code : file.source]),
@@ -165,13 +121,13 @@ export async function bundle(root: string): Promise<void> {
   // The console and the interpreter reach `dist` without being modules of these bundles.
   const inlined = ['preact', 'wasmoon-lua5.1'].map((name) => join(root, `node_modules/${name}/`));
   const components = componentsOf([...modules, ...inlined]);
-  files.set('THIRD-PARTY-LICENSES.txt', licensesOf(components));
-  files.set('sbom.cdx.json', sbomOf(root, components));
+  for (const [name, text] of noticesOf(root, components)) files.set(name, text);
   files.set(
     'server/console/files.json',
     execFileSync(process.execPath, [join(root, 'src/server/console/bundle.ts')]),
   );
   update(dist, files);
+  return components;
 }
 
 /** Writes only what has changed, so that a repeated build does not disturb processes that run from `dist`. */
@@ -182,8 +138,9 @@ function update(dist: string, files: ReadonlyMap<string, string | Uint8Array>): 
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, content, { mode: name === 'cli/main.js' ? 0o755 : 0o644 });
   }
+  const current = new Set([...files.keys()].map((name) => join(dist, name)));
   for (const entry of readdirSync(dist, { recursive: true, withFileTypes: true })) {
     const path = join(entry.parentPath, entry.name);
-    if (entry.isFile() && !path.endsWith('.d.ts') && !files.has(relative(dist, path))) rmSync(path);
+    if (entry.isFile() && !path.endsWith('.d.ts') && !current.has(path)) rmSync(path);
   }
 }

@@ -1,10 +1,8 @@
-/**
- * Lists the third-party code in `dist`: the bundled packages, and the code that they embed without declaring
- * it.
- */
+/** Lists third-party code: packages, and the code that they embed without declaring it. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Component, noticeOf, readPackage } from './licenses.ts';
+import { type Component, licensesOf, noticeOf, readPackage } from './licenses.ts';
+import { sbomOf } from './sbom.ts';
 
 const PACKAGE_FOLDER = /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/;
 
@@ -35,16 +33,24 @@ function embedded(name: string, license: string, holder: string): Component {
   return { name, license, text: noticeOf(holder, license), isNpmPackage: false };
 }
 
-/** Returns the packages of these module paths, each version once. */
-export function componentsOf(modules: readonly string[]): Component[] {
-  const components = new Map<string, Component>();
-  for (const folder of new Set(modules.flatMap((path) => PACKAGE_FOLDER.exec(path) ?? []).sort())) {
+/** Returns the packages that contain these files. */
+export function componentsOf(files: readonly string[]): Component[] {
+  const folders = new Set(files.flatMap((path) => PACKAGE_FOLDER.exec(path) ?? []).sort());
+  return Array.from(folders, (folder) => {
     const component = readPackage(folder);
-    const { name, version } = component;
+    const { name } = component;
     const embeds = name === '@fastify/swagger-ui' ? [swaggerUiIn(folder)] : (EMBEDDED[name] ?? []);
-    components.set(`${name}@${version}`, { ...component, embeds });
-  }
-  return [...components.values()];
+    return { ...component, embeds };
+  });
+}
+
+/** Returns the files of `dist` that list the components, each version once. */
+export function noticesOf(root: string, components: readonly Component[]): [name: string, text: string][] {
+  const distinct = [...new Map(components.map((each) => [`${each.name}@${each.version}`, each])).values()];
+  return [
+    ['THIRD-PARTY-LICENSES.txt', licensesOf(distinct)],
+    ['sbom.cdx.json', sbomOf(root, distinct)],
+  ];
 }
 
 /** `folder`: that of @fastify/swagger-ui, which has a copy of Swagger UI without any of its licence files. */

@@ -17,7 +17,7 @@ const ALLOWED = new Set([
   '(MPL-2.0 OR Apache-2.0)',
 ]);
 
-/** Third-party code in `dist`. */
+/** Third-party code that is shipped with kvorum. */
 export interface Component {
   readonly name: string;
   /** Unknown for most code that a package embeds. */
@@ -66,7 +66,7 @@ export function licensesOf(components: readonly Component[]): string {
   const sections = [...Map.groupBy(withTitles(components, ''), ({ text }) => text)].map(
     ([text, group]) => `${group.map(({ title }) => title).join('\n')}\n\n${text}`,
   );
-  return `${['The files in this folder contain the following packages.', ...sections].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
+  return `${['This copy of kvorum contains the following packages.', ...sections].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
 }
 
 function withTitles(components: readonly Component[], suffix: string): { title: string; text: string }[] {

@@ -39,7 +39,6 @@ const namesIn = ({ components = [] }: Component): string[] =>
 test.each([
   ['re2js', 'Oleksii Vasyliev'],
   ['Lua', 'PUC-Rio'],
-  ['llhttp', 'Fedor Indutny'],
   ['swagger-ui-dist', 'SmartBear'],
   ['highlight.js', 'Ivan Sagalaev'],
 ])('the bill of materials lists %s, and the licences name its copyright holder', (name, holder) => {

@@ -1,6 +1,6 @@
 /** Tests of real processes run the build that users get. This is also their global setup. */
-import { cpSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { copyBuild } from '../../scripts/build/installation.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
 
@@ -11,12 +11,11 @@ export const LIBRARY: string = new URL('../../dist/embedded/index.js', import.me
 
 /** Makes `directory` an installation of the package. */
 export function copyBuildTo(directory: string): void {
-  for (const name of ['dist', 'package.json'])
-    cpSync(join(ROOT, name), join(directory, name), { recursive: true });
+  copyBuild(ROOT, directory);
 }
 
-let building: Promise<void> | undefined;
+let building: Promise<unknown> | undefined;
 
-export function setup(): Promise<void> {
-  return (building ??= import('../../scripts/build/bundle.ts').then(({ bundle }) => bundle(ROOT)));
+export async function setup(): Promise<void> {
+  await (building ??= import('../../scripts/build/bundle.ts').then(({ bundle }) => bundle(ROOT)));
 }
