@@ -27,6 +27,8 @@ export interface Component {
   /** The copyright notices and licence texts. */
   readonly text: string;
   readonly isNpmPackage: boolean;
+  /** `vendor:product` in the CPE dictionary, by which scanners identify code that is not from npm. */
+  readonly cpeProduct?: string;
   readonly embeds?: readonly Component[];
 }
 

@@ -19,7 +19,7 @@ export function sbomOf(root: string, components: readonly Component[]): string {
   return `${JSON.stringify(sbom, null, 2)}\n`;
 }
 
-function entryOf({ name, version, license, isNpmPackage, embeds = [] }: Component): object {
+function entryOf({ name, version, license, isNpmPackage, cpeProduct, embeds = [] }: Component): object {
   const purl = `pkg:npm/${name.replace('@', '%40')}${version === undefined ? '' : `@${version}`}`;
   return {
     type: 'library',
@@ -27,6 +27,7 @@ function entryOf({ name, version, license, isNpmPackage, embeds = [] }: Componen
     version,
     licenses: [{ expression: license }],
     ...(isNpmPackage && { purl }),
+    ...(cpeProduct !== undefined && { cpe: `cpe:2.3:a:${cpeProduct}:${version ?? '*'}:*:*:*:*:*:*:*` }),
     ...(embeds.length > 0 && { components: embeds.map(entryOf) }),
   };
 }
