@@ -13,7 +13,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { Server } from 'node:net';
 import os from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { WalError } from './errors.ts';
 import { isLocked, leaseOver, lockDirectory } from './lock.ts';
 import { nodeStorage } from './node-storage.ts';
@@ -48,14 +48,22 @@ describe('the lock of a directory', () => {
     await release();
   });
 
-  test.runIf(process.platform === 'linux')('works in a directory with a long path', async () => {
-    const deep = join(directory, 'd'.repeat(120), 'e'.repeat(120));
-    mkdirSync(deep, { recursive: true });
-    const release = await lockDirectory(deep);
-    await expect(lockDirectory(deep)).rejects.toMatchObject(locked);
-    await release();
-    expect(readdirSync(deep)).toEqual([]);
-  });
+  test.each([process.platform, 'freebsd'] as const)(
+    'is a socket despite a long path, on %s',
+    async (name) => {
+      const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue(name);
+      onTestFinished(() => platform.mockRestore());
+      const deep = join(directory, 'd'.repeat(120), 'e'.repeat(120));
+      mkdirSync(deep, { recursive: true });
+      writeFileSync(join(deep, 'data'), '');
+      const release = await lockDirectory(deep);
+      expect(readdirSync(deep)).toEqual(['data', 'lock-1']);
+      expect(await isLocked(deep)).toBe(true);
+      await expect(lockDirectory(deep)).rejects.toMatchObject(locked);
+      await release();
+      expect(readdirSync(deep)).toEqual(['data']);
+    },
+  );
 
   test('is unavailable while another process holds it, and free as soon as that process is killed', async () => {
     const module = join(import.meta.dirname, 'lock.ts');

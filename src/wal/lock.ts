@@ -14,11 +14,12 @@
  * after the socket if there is one. The socket costs nothing, detects a second process on this machine
  * immediately, and is the only lock that older releases know.
  */
-import { lstat, open, readdir, statfs, unlink } from 'node:fs/promises';
+import { lstat, readdir, statfs, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
 import { type WalError, nullIfMissing } from './errors.ts';
 import { isRenewed, Lease, locked, CHECK_INTERVAL_MS } from './lease.ts';
+import { shortPathTo } from './short-path.ts';
 
 const NAME = /^lock-(\d{1,9})$/;
 /** Maximum attempts. Processes that start at the same time may repeatedly choose the same number. */
@@ -104,17 +105,6 @@ export async function lockDirectory(
     await release();
     throw error;
   }
-}
-
-/**
- * Returns a short path to the directory, because socket addresses have only about 100 bytes. Where /proc
- * exists, the path goes through a descriptor. The descriptor must stay open, because closing a server removes
- * its socket by the path that it was bound to.
- */
-async function shortPathTo(directory: string): Promise<{ base: string; close: () => Promise<void> }> {
-  const handle = await open(directory, 'r');
-  const base = process.platform === 'linux' ? `/proc/self/fd/${handle.fd}` : directory;
-  return { base, close: () => handle.close() };
 }
 
 /** Whether several machines may have mounted the file system. */
