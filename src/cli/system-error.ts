@@ -1,7 +1,10 @@
 /** File and disk errors are not bugs, so they are reported with a message and without a stack trace. */
+import { dirname, resolve } from 'node:path';
 import { BackupError } from '../backup/errors.ts';
 import { remedyOf } from '../wal/errors.ts';
 import { CommandError } from '../common/command-error.ts';
+
+const PERMISSION_REMEDY = 'choose another path, or run the command as a user who may access this one';
 
 /**
  * Converts a system, library or backup error to a command error. Any other error is a bug, and is returned
@@ -9,7 +12,7 @@ import { CommandError } from '../common/command-error.ts';
  */
 export function toCommandError(error: unknown, reword = (message: string): string => message): unknown {
   if (!(error instanceof BackupError || (error instanceof Error && 'code' in error))) return error;
-  const remedy = remedyOf(error);
+  const remedy = 'code' in error && error.code === 'EACCES' ? PERMISSION_REMEDY : remedyOf(error);
   const message = remedy === null ? error.message : `${error.message}; ${remedy}`;
   return new CommandError(reword(message), { cause: error });
 }
@@ -17,4 +20,14 @@ export function toCommandError(error: unknown, reword = (message: string): strin
 /** A handler for `catch` that throws the result of {@link toCommandError}. */
 export function throwCommandError(error: unknown): never {
   throw toCommandError(error);
+}
+
+/** Reports a failure to create the output `file` of a command that can also write to standard output. */
+export function throwOutputError(file: string, error: unknown): never {
+  const { code, path = file } = error as NodeJS.ErrnoException;
+  if (code !== 'EACCES' && code !== 'EROFS') throwCommandError(error);
+  throw new CommandError(
+    `${file}: this user can't create files in ${dirname(resolve(path))} (${code}); choose another directory, or pass - as the file and redirect the output`,
+    { cause: error },
+  );
 }

@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, describe, expect, inject, test } from 'vitest';
 import type { Finding } from '../../src/server/health/finding.ts';
 import { hasTool } from '../integration/tools.ts';
+import { Reader, ROOT, sourcesOf } from '../support/examples.ts';
 import { Program, run } from '../support/processes.ts';
 import { ioredisClusterOf, stopAfterTest } from '../support/resources.ts';
 import { leaderAmong, statusOf } from './machines.ts';
@@ -56,6 +57,15 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     const table = compose('exec', '-T', 'n1', 'kvorum', 'status', '--check');
     expect(table.match(/^n[123] +(leader|follower) .* ok$/gm)).toHaveLength(3);
     expect(await problemsOf()).toEqual([]);
+  });
+
+  test('a backup goes to the host, and the error for a file in the container says how', async () => {
+    expect(() => compose('exec', '-T', 'n1', 'kvorum', 'backup', 'x')).toThrow('pass - as the file');
+    const { PATH: _, ...env } = process.env;
+    const reader = new Reader(env);
+    const [backup] = sourcesOf('docs/operations/docker.md', 'Take a backup', 'sh');
+    const docker = `env -C '${ROOT}' docker ${COMPOSE.join(' ')} </dev/null`;
+    await reader.runCommands(`${backup.replace('docker compose', docker)}\nkvorum backup verify shop.backup`);
   });
 
   test('containers can be recreated one at a time while the others keep running', () => {

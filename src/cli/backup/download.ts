@@ -14,7 +14,7 @@ import { FileCheck, type Header } from '../../backup/file.ts';
 import { isUrl } from '../../backup/location.ts';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
 import { coverOf, SHARDS_FILE } from '../../backup/shard-part.ts';
-import { FileSink, orDiscard } from '../../files/export.ts';
+import { orDiscard } from '../../files/export.ts';
 import { downloadFrom, errorOf, probeNode, secretHeaders } from '../../transport/node-request.ts';
 import type { ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 import type { NodeStatus } from '../../server/status.ts';
@@ -24,7 +24,7 @@ import type { ClusterTarget } from '../cluster.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { shardsOf } from '../shard/follow.ts';
 import { userHeaders } from '../target/login.ts';
-import { JSON_NEEDS_FILE, StandardOutput } from '../transfer/export.ts';
+import { JSON_NEEDS_FILE, openOutput } from '../transfer/export.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { RpcError } from '../../transport/rpc.ts';
 
@@ -304,7 +304,7 @@ async function sourcesOf(
 }
 
 async function fetchInto(file: string, open: () => Promise<OpenBackup>): Promise<Written> {
-  const sink = file === '-' ? new StandardOutput() : await FileSink.open(file, 'private');
+  const sink = await openOutput(file, 'private');
   return orDiscard(sink, async () => {
     const { url, pieces } = await open();
     const check = new FileCheck(`the backup from ${url}`, 'backup');

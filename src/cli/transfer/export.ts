@@ -19,7 +19,7 @@ import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { Progress } from './progress.ts';
 import type { Origin } from '../../transfer/data/origin.ts';
-import { toCommandError, throwCommandError } from '../system-error.ts';
+import { toCommandError, throwOutputError } from '../system-error.ts';
 
 /** File name that stands for the standard output. */
 const STANDARD = '-';
@@ -51,7 +51,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
     format === 'rdb' && file === STANDARD
       ? await streamingEncoder(origin, only)
       : encoderOf(format, Date.now(), options.table);
-  const sink = file === STANDARD ? new StandardOutput() : await FileSink.open(file).catch(throwCommandError);
+  const sink = await openOutput(file);
   const leftOut: LeftOut = { named: [], count: 0 };
   const leaveOut = (what: string, remedy = ''): void => {
     if (!lossy)
@@ -119,7 +119,7 @@ async function* counting(entries: AsyncIterable<Entry>, progress: Progress): Asy
 
 // --- Output ------------------------------------------------------------------------------------------------
 
-export class StandardOutput implements Sink {
+class StandardOutput implements Sink {
   constructor() {
     // The callback of each write reports the error, too.
     process.stdout.on('error', () => {});
@@ -139,4 +139,10 @@ export class StandardOutput implements Sink {
   async finish(): Promise<void> {}
 
   async discard(): Promise<void> {}
+}
+
+/** Opens a file as {@link FileSink.open} does, or standard output for `-`. */
+export async function openOutput(file: string, permissions?: 'private'): Promise<Sink> {
+  if (file === STANDARD) return new StandardOutput();
+  return FileSink.open(file, permissions).catch((error: unknown) => throwOutputError(file, error));
 }
