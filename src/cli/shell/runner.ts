@@ -43,6 +43,10 @@ export class Runner {
 
   /** Calls `use` with a runner for the command. */
   static async with<T>(argv: readonly string[], use: (runner: Runner) => Promise<T>): Promise<T> {
+    if (process.platform === 'win32')
+      throw new CommandError(
+        "on Windows, kvorum can't stop a command, so it starts none; use WSL 2, or connect() of kvorum/client",
+      );
     requireUtf8(argv);
     const runner = new Runner(argv);
     try {
