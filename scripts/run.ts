@@ -101,5 +101,9 @@ function runProgram({ builds, programs }: Group, args: readonly string[]): void 
 
 const [group = '', ...args] = process.argv.slice(2);
 const known = GROUPS[group];
+if (process.platform === 'win32' && group !== 'sim') {
+  console.error(`npm run ${group} needs Unix signals and a POSIX shell; on Windows, run it in WSL 2`);
+  process.exit(1);
+}
 if (known === undefined) runTests(args);
 else runProgram(known, args);

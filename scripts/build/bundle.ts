@@ -17,7 +17,7 @@ import { dirname, join } from 'node:path';
 import { build, type Plugin } from 'rolldown';
 import { PROGRAMS } from '../../src/server/package-files.ts';
 import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
-import { componentsOf, noticesOf } from './components.ts';
+import { componentsOf, noticesOf, withSlashes } from './components.ts';
 import { dependenciesOf } from './dependencies.ts';
 import type { Component } from './licenses.ts';
 import { privateMembers } from './private-members.ts';
@@ -42,7 +42,7 @@ const COMMAND_CHUNKS = [
   { name: 'client', test: /src\/cli\/(?:repl\/repl|status)\.ts$/ },
   { name: 'store', test: /src\/(?:store\/state-machine|files\/export|wal\/wal)\.ts$/ },
   { name: 'commands', test: /src\/server\/commands\/table\.ts$/ },
-];
+].map(({ name, test }) => ({ name, test: (id: string) => test.test(withSlashes(id)) }));
 
 /** As globals, these are getters that V8 calls on each use. */
 const IMPORTED_GLOBALS: Record<string, [module: string, name: string]> = {
@@ -71,7 +71,7 @@ const swaggerFiles: Plugin = {
   transform: {
     filter: { id: new RegExp(`${SWAGGER_UI}/`), code: '__dirname' },
     handler: (code, id) => {
-      const folder = dirname(id).split(SWAGGER_UI)[1] ?? '';
+      const folder = withSlashes(dirname(id)).split(SWAGGER_UI)[1] ?? '';
       return {
         code: code.replaceAll('__dirname', `(import.meta.dirname + '/../packages/swagger-ui${folder}')`),
         map: null,

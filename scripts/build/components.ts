@@ -33,9 +33,14 @@ function embedded(name: string, license: string, holder: string): Component {
   return { name, license, text: noticeOf(holder, license), isNpmPackage: false };
 }
 
+/** Converts the separators of Windows, so that one pattern matches a path on every system. */
+export function withSlashes(path: string): string {
+  return path.replaceAll('\\', '/');
+}
+
 /** Returns the packages that contain these files. */
 export function componentsOf(files: readonly string[]): Component[] {
-  const folders = new Set(files.flatMap((path) => PACKAGE_FOLDER.exec(path) ?? []).sort());
+  const folders = new Set(files.flatMap((path) => PACKAGE_FOLDER.exec(withSlashes(path)) ?? []).sort());
   return Array.from(folders, (folder) => {
     const component = readPackage(folder);
     const { name } = component;

@@ -28,3 +28,8 @@ test('the bill of materials has the package URL of each package, and its embedde
     ],
   });
 });
+
+test('a package is found by a path with the separators of Windows', () => {
+  const path = join(folderOf('re2js'), 'index.js').replaceAll('/', '\\');
+  expect(componentsOf([path])).toMatchObject([{ name: 're2js' }]);
+});

@@ -143,16 +143,20 @@ test('a request is repeated after a proxy has given up waiting for it', async ()
   expect([await kv.get('k'), texts]).toEqual([undefined, []]);
 });
 
-test('a watch names the cause if every address of a host rejects the connection', async () => {
-  const { server } = await serve(() => {});
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
-  const lookup = (_host: string, _options: unknown, done: (error: null, found: unknown) => void): void =>
-    void setImmediate(done, null, addresses);
-  const spy = vi.spyOn(dns, 'lookup').mockImplementation(lookup as typeof dns.lookup);
-  onTestFinished(() => spy.mockRestore());
-  await expect(watch('k', { urls: [`http://localhost:${port}`], patienceMs: 0 })).rejects.toThrow(
-    `localhost:${port}: ECONNREFUSED`,
-  );
-});
+// Only Linux has 127.0.0.2.
+test.runIf(process.platform === 'linux')(
+  'a watch names the cause if every address of a host rejects the connection',
+  async () => {
+    const { server } = await serve(() => {});
+    const { port } = server.address() as AddressInfo;
+    await once(server.close(), 'close');
+    const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
+    const lookup = (_host: string, _options: unknown, done: (error: null, found: unknown) => void): void =>
+      void setImmediate(done, null, addresses);
+    const spy = vi.spyOn(dns, 'lookup').mockImplementation(lookup as typeof dns.lookup);
+    onTestFinished(() => spy.mockRestore());
+    await expect(watch('k', { urls: [`http://localhost:${port}`], patienceMs: 0 })).rejects.toThrow(
+      `localhost:${port}: ECONNREFUSED`,
+    );
+  },
+);

@@ -1,0 +1,2 @@
+@rem The npm scripts use exec so that signals reach kvorum. On Windows, cmd.exe runs this file instead.
+@%*
