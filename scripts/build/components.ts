@@ -23,7 +23,7 @@ const EMBEDDED: Readonly<Record<string, readonly Component[]>> = {
     embedded('parts of Node.js', 'MIT', 'Node.js contributors'),
   ],
   'wasmoon-lua5.1': [
-    { ...embedded('Lua', 'MIT', '1994-2012 Lua.org, PUC-Rio'), version: '5.1.5' },
+    { ...embedded('Lua', 'MIT', '1994-2012 Lua.org, PUC-Rio'), version: '5.1.5', cpeProduct: 'lua:lua' },
     embedded('Emscripten', 'MIT', '2010-2014 Emscripten authors'),
     embedded('musl', 'MIT', '2005-2020 Rich Felker, et al.'),
   ],

@@ -33,3 +33,8 @@ test('a package is found by a path with the separators of Windows', () => {
   const path = join(folderOf('re2js'), 'index.js').replaceAll('/', '\\');
   expect(componentsOf([path])).toMatchObject([{ name: 're2js' }]);
 });
+
+test('the bill of materials identifies Lua for vulnerability scanners', () => {
+  const sbom = sbomOf(ROOT, componentsOf([`${folderOf('wasmoon-lua5.1')}/index.js`]));
+  expect(sbom).toContain('"cpe": "cpe:2.3:a:lua:lua:5.1.5:*:*:*:*:*:*:*"');
+});
