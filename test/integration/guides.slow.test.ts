@@ -70,7 +70,9 @@ test('the commands of install.md put the kvorum command into an application', as
   const checkout = folder();
   await run('npm', ['pack', '--ignore-scripts', '--pack-destination', checkout], { cwd: ROOT });
 
-  const reader = new Reader({ npm_config_prefer_offline: 'true', npm_config_audit: 'false' });
+  // The dependencies come from the registry, so npm needs its usual configuration.
+  const { PATH: _, ...env } = process.env;
+  const reader = new Reader({ ...env, npm_config_prefer_offline: 'true', npm_config_audit: 'false' });
   rmSync(join(reader.cwd, 'node_modules/kvorum'));
   writeFileSync(join(reader.cwd, 'package.json'), '{}');
   await reader.runCommands(commands.join('\n').replace('/path/to/kvorum', checkout));

@@ -2,7 +2,8 @@
 import { readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { copyBuildTo, MAIN } from '../support/build.ts';
+import { copyBuildTo, LIBRARY, MAIN } from '../support/build.ts';
+import { run } from '../support/processes.ts';
 import { connectTo, folder, startCluster } from '../support/resources.ts';
 
 test('without its installation, a node applies entries, and HTTP routes fail only until it is back', async () => {
@@ -26,6 +27,23 @@ test('without its installation, a node applies entries, and HTTP routes fail onl
 
   renameSync(`${installed}-old`, installed);
   expect(await statuses()).toEqual([200, 200]);
+});
+
+/** Runs Node, and returns the packages that it has loaded from `node_modules`. */
+async function packagesLoadedBy(...args: readonly string[]): Promise<string[]> {
+  const hook = `import { registerHooks } from 'node:module';
+    registerHooks({ load: (url, context, next) => (console.log(url), next(url, context)) });`;
+  const out = await run(process.execPath, ['--import', `data:text/javascript,${hook}`, ...args]);
+  return [...new Set(out.match(/(?<=\/node_modules\/)[^/]+/g))];
+}
+
+test('the library, the client and short commands load only the dependencies that they use', async () => {
+  const node = await (await startCluster(1)).leader();
+  const url = `http://127.0.0.1:${node.httpPort}`;
+  for (const entry of [LIBRARY, new URL('../client/index.js', LIBRARY).href])
+    expect(await packagesLoadedBy('--eval', `import('${entry}')`)).toEqual([]);
+  expect(await packagesLoadedBy(MAIN, 'repl', `127.0.0.1:${node.port}`, 'PING')).toEqual(['commander']);
+  expect(await packagesLoadedBy(MAIN, 'status', '--url', url)).toEqual(['commander', 'undici']);
 });
 
 interface Component {
