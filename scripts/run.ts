@@ -60,7 +60,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
 
 const DEFAULT_PROJECTS = ['unit-shared', 'unit', 'integration'];
 /** The Vitest projects that have a package of their own in `test/`. */
-const PACKAGES = ['libraries', 'console', 'cluster'];
+const PACKAGES = ['libraries', 'console'];
 
 /** Exits if the command fails. */
 function run(command: string, ...args: readonly string[]): void {
