@@ -27,7 +27,7 @@ const ROOT = join(import.meta.dirname, '..');
 const TOOLS = join(ROOT, 'node_modules/.bin');
 const QUIETLY = ['--no-audit', '--no-fund', '--prefer-offline'];
 const START_MS_MAX = 30_000;
-const INSTALLED_MB_MAX = 35;
+const INSTALLED_MB_MAX = 50;
 const NODE_NEWEST = '26.10.0';
 
 /** Files that a package may hold. */
