@@ -56,6 +56,8 @@ describe('precedence of flags, variables and defaults', () => {
       backupEveryMs: 3_600_000,
       backupKeep: 24,
       backupLogEveryMs: 10_000,
+      requireBackupMarker: false,
+      requireBootstrapMarker: false,
       compareEveryMs: 600_000,
       heartbeatMs: 100,
       leaderPriority: 0,

@@ -45,6 +45,7 @@ export interface Config {
    * cluster.
    */
   readonly peers: readonly MemberAddress[] | null;
+  readonly requireBootstrapMarker: boolean;
   /** HTTP address of any member of the cluster to join; `wait`: until `kvorum cluster add` names one. */
   readonly join: string | null;
   /** Join without ever becoming a voter, unless promoted. */
@@ -73,6 +74,7 @@ export interface Config {
   readonly backupEveryMs: number;
   readonly backupKeep: number;
   readonly backupLogEveryMs: number;
+  readonly requireBackupMarker: boolean;
   /** Time between two comparisons of the nodes' data, by the time in the log; 0: never. */
   readonly compareEveryMs: number;
   readonly heartbeatMs: number;
@@ -210,6 +212,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     defaultNote: 'none: a cluster of one node',
     read: readPeers,
   },
+  requireBootstrapMarker: {
+    flag: 'require-bootstrap-marker',
+    argument: null,
+    description:
+      'Bootstrap a cluster only if the data directory contains a file named "new-cluster", which the node then deletes. Nodes that have lost their disks therefore never start an empty cluster.',
+    default: 'false',
+    read: readSwitch,
+  },
   join: {
     flag: 'join',
     argument: '<url>',
@@ -325,6 +335,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       if (readDuration(text) > readDuration('1h')) throw new InvalidValue('is too long; use 1s to 1h');
       return readDuration(text);
     },
+  },
+  requireBackupMarker: {
+    flag: 'require-backup-marker',
+    argument: null,
+    description:
+      'With --backup-to: write backups only while the location contains a file named "kvorum-backups", and otherwise raise an alarm. This detects storage that is not mounted or was emptied.',
+    default: 'false',
+    read: readSwitch,
   },
   compareEveryMs: {
     flag: 'compare-every',
