@@ -54,7 +54,7 @@ import { Forwarder } from './routing/follower.ts';
 import { ownShard } from './routing/target.ts';
 import { addBootstrapRoute, type BootstrapNode, type InitialLog } from './cluster/bootstrap.ts';
 import { OwnUrl } from './cluster/own-url.ts';
-import { bootstrapOf, checkMembers, joinOrBootstrap } from './cluster/startup.ts';
+import { bootstrapOf, checkMembers, joinOrBootstrap, removeBootstrapMarker } from './cluster/startup.ts';
 import { addRoutes, obstacleOf, type Stage, waitingFor } from './http/status-routes.ts';
 import { trackClientWaits } from './http/client-waits.ts';
 import { limitConnections } from './http/connections.ts';
@@ -262,6 +262,7 @@ class Server {
       await notes.saved();
     }
     const { wal, recovered, selected } = await this.#openLog(beginning);
+    await removeBootstrapMarker(this.#config);
     const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
     const memoryBytes = this.#config.memory ?? defaultMemory(heapBytes());

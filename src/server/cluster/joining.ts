@@ -47,6 +47,8 @@ export interface JoiningOptions {
   readonly replaces: NodeId | null;
   /** With `--id auto`: the nodes through which to replace the member at this address. See `succession.ts`. */
   readonly succeeds?: readonly string[] | undefined;
+  /** What the operator can do if no node is a member. */
+  readonly remedy?: string | undefined;
   readonly guard: Guard;
   readonly logger: Logger;
 }
@@ -92,8 +94,9 @@ export class Joining {
    */
   get rejection(): string {
     const { id } = this.#options.self;
+    const { remedy = 'Ask a member; to bootstrap a cluster, start one node without --join' } = this.#options;
     const how = this.#currentVia === null ? 'waits to be added' : `joins one through ${this.#currentVia}`;
-    return `${id} is in no cluster yet: it ${how}. Ask a member; to bootstrap a cluster, start one node without --join`;
+    return `${id} is in no cluster yet: it ${how}. ${remedy}`;
   }
 
   /**

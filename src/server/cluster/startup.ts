@@ -1,12 +1,18 @@
 /** How a starting node gets its membership: from `--join` or `--peers` at first, and from its log later. */
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join as joinPath } from 'node:path';
 import type { Logger } from 'pino';
 import { encodeConfiguration, membersOf } from '../../raft/configuration.ts';
 import { asIndex, asTerm, type Configuration, EntryType, type Recovered } from '../../raft/types.ts';
 import type { WalOptions } from '../../wal/wal.ts';
 import { ConfigError } from '../config-values.ts';
 import type { NodeConfig } from './auto-id.ts';
-import { Bootstrap, type InitialLog, initialLogOf } from './bootstrap.ts';
+import { Bootstrap, type InitialLog, initialLogOf, RefusedError } from './bootstrap.ts';
 import { Joining } from './joining.ts';
+
+/** Permits one bootstrap. It is in the data directory, so that it is lost together with the disk. */
+const BOOTSTRAP_MARKER = 'new-cluster';
 
 /** What a node with a new directory is waiting for. */
 export type FirstStage =
@@ -15,7 +21,7 @@ export type FirstStage =
 
 /** For a new directory: joins a cluster, or bootstraps one, alone or with other nodes. */
 export async function joinOrBootstrap(
-  { peers, join, learner, replace, place }: NodeConfig,
+  { peers, join, learner, replace, place, dataDir, requireBootstrapMarker }: NodeConfig,
   node: Omit<ConstructorParameters<typeof Bootstrap>[0], 'place' | 'peers'>,
   onStage: (stage: FirstStage) => void,
 ): Promise<InitialLog> {
@@ -24,20 +30,33 @@ export async function joinOrBootstrap(
     via: string | null,
     replaces: typeof replace,
     succeeds?: string[],
+    remedy?: string,
   ): Promise<InitialLog> => {
-    const joining = new Joining({ self, via, learner, replaces, succeeds, guard, logger });
+    const joining = new Joining({ self, via, learner, replaces, succeeds, remedy, guard, logger });
     onStage({ name: 'joining', joining });
     return joining.run();
   };
   if (join === 'wait') return joinVia(null, replace);
   if (join !== null) return joinVia(join, replace, place === undefined ? undefined : [join]);
+  const others = (peers ?? []).map(({ url }) => url).filter((url) => url !== self.url);
+  const marker = joinPath(dataDir, BOOTSTRAP_MARKER);
+  if (requireBootstrapMarker && !existsSync(marker)) {
+    const remedy = `If all data directories are lost, mount them or restore a backup; to start an empty cluster, create the file ${marker} on every node and restart it`;
+    if (place === undefined || others[0] === undefined)
+      throw new RefusedError(`${dataDir} is empty, and this node may not bootstrap a cluster. ${remedy}`);
+    return joinVia(others[0], null, others, remedy);
+  }
   if (peers === null || peers.length === 1) return initialLogOf(group, [self]);
   const bootstrap = new Bootstrap({ ...node, place, peers });
   onStage({ name: 'founding', bootstrap });
   const beginning = await bootstrap.run();
   if (beginning !== 'join') return beginning;
-  const succeeds = peers.map(({ url }) => url).filter((url) => url !== self.url);
-  return joinVia(succeeds[0] ?? null, null, succeeds);
+  return joinVia(others[0] ?? null, null, others);
+}
+
+/** Call once the log exists. Until then, a node that restarts needs the marker again. */
+export async function removeBootstrapMarker({ dataDir, requireBootstrapMarker }: NodeConfig): Promise<void> {
+  if (requireBootstrapMarker) await rm(joinPath(dataDir, BOOTSTRAP_MARKER), { force: true });
 }
 
 /**
