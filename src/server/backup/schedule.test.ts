@@ -23,7 +23,7 @@ import { temporaryDirectory } from '../../../test/support/temporary.ts';
  * Returns a node whose key `second` holds the time of the last write, in seconds. A backup is due every 100
  * s.
  */
-function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
+function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBackupMarker = false) {
   const store = new StateMachine();
   const log: Entry[] = [];
   const [id, folder] = [asNodeId('n1'), join(root, clusterId)];
@@ -51,7 +51,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
   const target = new DirectoryTarget(root);
   const warnings: string[] = [];
   const schedule = new BackupSchedule({
-    config: { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000 },
+    config: { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000, requireBackupMarker },
     target,
     copies: new Copies({
       store,
@@ -236,6 +236,27 @@ test('an archive that disappears is reported once in the log', async () => {
   rmSync(root, { recursive: true });
   await live(30, 40);
   expect(warnings.filter((line) => line.includes('the archive has disappeared'))).toHaveLength(1);
+});
+
+test('a location without its required marker is reported and not written, until the marker is back', async () => {
+  const { live, at, root, folder, schedule } = node(undefined, undefined, true);
+  const marker = join(root, 'kvorum-backups');
+  writeFileSync(marker, '');
+  await live(10);
+  for (const path of [marker, folder]) rmSync(path, { recursive: true });
+  await live(20, 30);
+  expect(schedule.status.problem).toContain(`${marker} is missing`);
+  expect(readdirSync(root)).toEqual([]);
+
+  writeFileSync(marker, '');
+  await live(40, 50);
+  expect(schedule.status.problem).toBeNull();
+  expect(await at(null)).toBe('50');
+
+  for (const path of [marker, folder]) rmSync(path, { recursive: true });
+  await live(60);
+  await schedule.stop();
+  expect(readdirSync(root)).toEqual([]);
 });
 
 test('a failing target is reported until it works again, and an emptied target gets a new backup', async () => {

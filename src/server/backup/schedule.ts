@@ -20,6 +20,7 @@ import type { Mark } from '../../backup/catalogue.ts';
 import { isAhead } from '../../backup/clock-readings.ts';
 import { BackupError, messageOf } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
+import { checkMarker } from '../../backup/location.ts';
 import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
 import type { ShardPart } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
@@ -58,7 +59,10 @@ const STOP_MS_MAX = 2000;
 const DISK_POLL_MS = 5;
 
 export interface ScheduleOptions {
-  readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs'>;
+  readonly config: Pick<
+    Config,
+    'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs' | 'requireBackupMarker'
+  >;
   readonly target: BackupTarget;
   readonly driver: Pick<
     Driver,
@@ -151,6 +155,7 @@ export class BackupSchedule {
     this.#stopping.abort();
     const finish = async (): Promise<void> => {
       await Promise.all([this.#rounds, this.#backup]);
+      if (config.requireBackupMarker) await checkMarker(target);
       if (this.#writer !== config.id) {
         const catalogue = await this.#archive.catalogue();
         // Append nothing to an archive whose history differs from this node's log. An archive that is ahead
@@ -186,7 +191,8 @@ export class BackupSchedule {
   }
 
   async #round(): Promise<void> {
-    const { config, driver, upToDate } = this.#options;
+    const { config, driver, target, upToDate } = this.#options;
+    if (config.requireBackupMarker) await checkMarker(target);
     const [time, clock] = [driver.now(), driver.clockTime()];
     // A node without a leader does not renew its lease as the writer, so that a node with a leader takes
     // over.
