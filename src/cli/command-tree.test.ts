@@ -14,7 +14,7 @@ vi.mock('./shell/runner.ts', () => ({ Runner: { with: (_argv: unknown, use: () =
 /** These only have subcommands. */
 const GROUPS = ['', 'cluster', 'shard', 'top'];
 /** These connect to no cluster. The `--url` of `recover` is the node's own. */
-const OFFLINE = ['serve', 'dev', 'check', 'recover', 'restore', 'backup verify', 'backup list'];
+const OFFLINE = ['serve', 'dev', 'init', 'check', 'recover', 'restore', 'backup verify', 'backup list'];
 /** These print a log, or the output of another program. */
 const WITHOUT_REPORT = ['serve', 'dev', 'lock'];
 

@@ -18,6 +18,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   'top keys': ['top keys --seconds 10'],
   'top clients': ['top clients --json'],
   'top commands': ['top commands --count 5'],
+  init: ['init 10.0.0.1 10.0.0.2 10.0.0.3', 'init --add 10.0.0.4', 'init --renew'],
   cluster: ['cluster alarms', 'cluster transfer n2 --url 10.0.0.1:7380'],
   'cluster status': ['cluster status --json'],
   'cluster alarms': ['cluster alarms --url 10.0.0.1:7380'],

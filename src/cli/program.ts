@@ -19,6 +19,7 @@ import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
 import { CommandError, NoResponse } from '../common/command-error.ts';
 import { addExamples, SECTIONS } from './help.ts';
+import { initCommand } from './init/command.ts';
 import { flagsOf, jsonOption, optionOf, type PrepareProcess, prepareWith } from './options.ts';
 import { redactArguments, redactUsageError } from './redact.ts';
 import { shardCommand } from './shard/commands.ts';
@@ -80,6 +81,7 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.enablePositionalOptions();
   kvorum.addCommand(serveCommand(prepare));
   kvorum.addCommand(devCommand());
+  kvorum.addCommand(initCommand());
   kvorum.addCommand(statusCommand());
   kvorum.addCommand(doctorCommand());
   kvorum.addCommand(topCommand());

@@ -1,13 +1,9 @@
 /** CAs and certificates for tests, made by openssl. */
-import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { certify, newKey, type Pair } from '../../../src/cli/init/certificates.ts';
 
-/** A certificate and its private key, in PEM format. */
-export interface Pair {
-  readonly cert: string;
-  readonly key: string;
-}
+export type { Pair };
 
 export const NODE_USAGE = 'extendedKeyUsage=serverAuth,clientAuth';
 export const LOOPBACK = 'subjectAltName=IP:127.0.0.1,DNS:localhost';
@@ -15,26 +11,7 @@ export const AS_NODE: readonly string[] = [NODE_USAGE, LOOPBACK];
 export const AS_CLIENT: readonly string[] = ['extendedKeyUsage=clientAuth'];
 export const AS_CA: readonly string[] = ['basicConstraints=critical,CA:TRUE', 'keyUsage=keyCertSign'];
 
-/**
- * Configuration for `openssl ca`, the only subcommand that accepts validity dates in all OpenSSL releases.
- */
-const CONFIG = `[ca]
-default_ca=own
-[own]
-database=index
-new_certs_dir=.
-rand_serial=yes
-default_md=sha256
-policy=names
-copy_extensions=copy
-[names]
-commonName=supplied
-`;
-
-/**
- * Creates a certificate in a directory under `root`. `by` is the issuer, or `null` for a self-signed
- * certificate. `days` is the start and end of its validity, in days from now.
- */
+/** Creates a key and its certificate: see {@link certify}. */
 export function issue(
   root: string,
   by: Pair | null,
@@ -42,19 +19,8 @@ export function issue(
   extensions: readonly string[],
   days: readonly [number, number] = [-1, 365],
 ): Pair {
-  const cwd = saved(root, { config: CONFIG, index: '', 'by.crt': by?.cert ?? '', 'by.key': by?.key ?? '' });
-  const openssl = (line: string): unknown =>
-    execFileSync('openssl', line.trim().split(' '), { cwd, stdio: 'pipe' });
-  const added = extensions.map((extension) => `-addext ${extension}`).join(' ');
-  openssl(
-    `req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out csr -subj /CN=${name} ${added}`,
-  );
-  const [from, to] = days.map((day) =>
-    new Date(Date.now() + day * 86_400_000).toISOString().replace(/^..|[-:T]|\.\d+/g, ''),
-  );
-  const signer = by === null ? '-selfsign -keyfile key' : '-cert by.crt -keyfile by.key';
-  openssl(`ca -batch -notext -config config -in csr -out cert -startdate ${from} -enddate ${to} ${signer}`);
-  return { cert: readFileSync(join(cwd, 'cert'), 'utf8'), key: readFileSync(join(cwd, 'key'), 'utf8') };
+  const key = newKey();
+  return { key, cert: certify({ key, issuer: by, name, extensions, days }, root) };
 }
 
 type Files = Readonly<Record<string, string | Buffer>>;

@@ -1,0 +1,89 @@
+/**
+ * The description of a cluster from which `kvorum init` generates its files. Its values go into scripts and
+ * configuration files without quoting, so they are restricted to characters that need none.
+ */
+import { isIP } from 'node:net';
+import { posix } from 'node:path';
+import { isUrl } from '../../backup/location.ts';
+import { CommandError } from '../../common/command-error.ts';
+import { hostOf, inUrl, PORT_MAX } from '../../server/addresses.ts';
+import {
+  InvalidValue,
+  PEERS_MAX,
+  readBackupTarget,
+  readFlag,
+  readId,
+  wholeNumber,
+} from '../../server/config-values.ts';
+import { HTTP_PORT_OFFSET } from '../../server/config.ts';
+
+export interface Machine {
+  /** The name of its folder, and of its entry in `peers`. */
+  readonly name: string;
+  readonly host: string;
+}
+
+export interface Plan {
+  /** A random name, which distinguishes the files of this cluster from those of another. */
+  readonly id: string;
+  readonly port: number;
+  readonly backupTo: string;
+  readonly tlsNames: readonly string[];
+  readonly nodes: readonly Machine[];
+}
+
+/** The nodes run without privileges. */
+const PORT_MIN = 1024;
+/** The data directory, and the directories that the systemd unit hides. */
+const NOT_FOR_BACKUPS = /^\/(?:var\/lib\/kvorum|home|root|run\/user|tmp|var\/tmp)(?=\/|$)/;
+
+/** Validates and normalizes all values. */
+export function checkedPlan(plan: Omit<Plan, 'port'> & { readonly port: number | string }): Plan {
+  const nodes = plan.nodes.map(({ name, host }) => ({
+    name: readFlag('name', name, readId),
+    host: readFlag('address', host, readAddress),
+  }));
+  if (nodes.length > PEERS_MAX)
+    throw new CommandError(`${nodes.length} nodes are too many; a cluster has at most ${PEERS_MAX}`);
+  for (const node of nodes) {
+    const first = nodes.find(({ host }) => host === node.host) ?? node;
+    if (first !== node)
+      throw new CommandError(
+        `${node.host} is already the address of ${first.name}; give each node its own machine, or install the folder ${first.name} again to replace that node`,
+      );
+  }
+  return {
+    id: readFlag('id', plan.id, readId),
+    port: readFlag('--port', `${plan.port}`, wholeNumber(PORT_MIN, PORT_MAX - HTTP_PORT_OFFSET)),
+    backupTo: readFlag('--backup-to', plan.backupTo, readBackupLocation),
+    tlsNames: [...new Set(plan.tlsNames.map((name) => readFlag('--tls-name', name, readAddress)))],
+    nodes,
+  };
+}
+
+function readAddress(text: string): string {
+  const given = text.replace(/^\[(.*)\]$/, '$1').toLowerCase();
+  const url = `https://${inUrl(given)}`;
+  const host = URL.canParse(url) ? hostOf(url) : '';
+  // A URL also accepts a mistyped IPv4 address, and reads 10.0.1 as 10.0.0.1.
+  const isValid = isIP(given) === 6 || (host === given && /^\w[\w-]*(?:\.[\w-]+)*$/.test(host));
+  if (!isValid || ['', '0.0.0.0', '::'].includes(host))
+    throw new InvalidValue(
+      'is not the address of one machine; use an IP address or a host name without a port, such as 10.0.0.1',
+    );
+  return host;
+}
+
+function readBackupLocation(text: string): string {
+  if (!/^[\w./-]+$/.test(readBackupTarget(text).replace(/^s3:/i, '')))
+    throw new InvalidValue('has special characters; use only letters, digits and _ . / -');
+  if (isUrl(text)) return text;
+  const path = posix.resolve('/', text);
+  const example = 'use a directory such as /mnt/backups/kvorum';
+  if (!text.startsWith('/') || path === '/')
+    throw new InvalidValue(`is not an absolute path below /; ${example}`);
+  const [reserved] = NOT_FOR_BACKUPS.exec(path) ?? [];
+  if (reserved !== undefined)
+    throw new InvalidValue(`is in ${reserved}, where the service can't keep backups; ${example}`);
+  return path;
+}
