@@ -131,8 +131,14 @@ export class Reader {
   }
 }
 
-function startShell(cwd: string, env: NodeJS.ProcessEnv): (commands: string) => Promise<Exit> {
-  const bash = spawn('bash', { cwd, detached: true, env });
+/** Returns a function that runs commands in one bash. `wrapper` is a command that starts that bash. */
+export function startShell(
+  cwd: string,
+  env: NodeJS.ProcessEnv,
+  wrapper: readonly string[] = [],
+): (commands: string) => Promise<Exit> {
+  const [program, ...args] = [...wrapper, 'bash'];
+  const bash = spawn(program, args, { cwd, detached: true, env });
   onTestFinished(async () => {
     process.kill(-bash.pid!, 'SIGKILL');
     await once(bash, 'close');
