@@ -223,13 +223,13 @@ function fullNodeWithHeadroom() {
 }
 
 test('with headroom, only a large change of the live objects moves the limit', () => {
-  expect([700, 735, 705, 780, 760].map(fullNodeWithHeadroom().limitAfter)).toEqual([680, 680, 680, 640, 640]);
+  expect([700, 735, 705, 780, 760].map(fullNodeWithHeadroom().limitAfter)).toEqual([685, 685, 685, 640, 640]);
 });
 
 test('with headroom, unused pages lower the limit only when the process has run out of memory', () => {
   const { capacity, limitAfter } = fullNodeWithHeadroom();
   heap.unused = 400 * MIB;
-  expect([limitAfter(700), capacity.outOfPages]).toEqual([680, false]);
+  expect([limitAfter(700), capacity.outOfPages]).toEqual([685, false]);
   heap.spare = -5 * MIB;
   expect([limitAfter(700), capacity.outOfPages]).toEqual([665, true]);
 });
@@ -248,7 +248,7 @@ test('the index for listings lowers the limit only by what packed keys have not 
   const [counted, used] = [670 * MIB, 400 * MIB];
   capacity.packed = () => ({ counted, allocated: used, used, onAllNodes: counted, extraOnOlderNodes: 0 });
   capacity.keyIndex = () => heap.aliveBytes - 30 * MIB;
-  expect([30, 230, 430].map(limitAfter)).toEqual([896, 896, 806]);
+  expect([30, 230, 430].map(limitAfter)).toEqual([901, 901, 806]);
 });
 
 test('large hashes lower the limit as they are stored, not at the next collection', () => {
@@ -256,5 +256,5 @@ test('large hashes lower the limit as they are stored, not at the next collectio
   limitAfter(700);
   capacity.uncounted = () => 200 * MIB;
   capacity.refresh(670 * MIB);
-  expect([capacity.limit(670 * MIB) / MIB, limitAfter(900)]).toEqual([480, 480]);
+  expect([capacity.limit(670 * MIB) / MIB, limitAfter(900)]).toEqual([485, 485]);
 });

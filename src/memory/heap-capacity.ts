@@ -86,7 +86,7 @@ const PACKED_MARGIN_BYTES: number = 64 * MIB;
  * With headroom, the limit stays where it is while it exceeds the estimate by these fractions of the reserve.
  * A collection also counts the objects that died while it ran, and old values as long as a snapshot is open.
  */
-const TOLERANCE = { least: 1 / 16, most: 1 / 2, withOldValues: 5 / 2 } as const;
+const TOLERANCE = { least: 0.15, most: 1 / 2, withOldValues: 5 / 2 } as const;
 /**
  * The fraction of the headroom that pages may take. The rest is for the requests that are already accepted.
  */
