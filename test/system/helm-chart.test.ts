@@ -124,9 +124,15 @@ describe.runIf(hasHelm)('the chart', () => {
   });
 
   test('labels scraped pods as the alerts expect', async () => {
-    const relabelings = [{ targetLabel: 'job', replacement: 'kvorum' }, { targetLabel: 'cluster' }];
+    const relabelings = [
+      { targetLabel: 'job', replacement: 'kvorum' },
+      { targetLabel: 'cluster' },
+      { action: 'keep' },
+    ];
     expect(
-      await rendered('PodMonitor', { podMonitor: { enabled: true, endpoint: { interval: '5s' } } }),
+      await rendered('PodMonitor', {
+        podMonitor: { enabled: true, endpoint: { interval: '5s', relabelings: [{ action: 'keep' }] } },
+      }),
     ).toMatchObject([{ spec: { podMetricsEndpoints: [{ port: 'http', interval: '5s', relabelings }] } }]);
   });
 

@@ -94,7 +94,7 @@ networkPolicy:
 podMonitor:
   enabled: false
   labels: {}
-  # Further fields of the endpoint. With TLS, it needs tlsConfig and basicAuth.
+  # Further fields of the endpoint. With TLS, it needs basicAuth, and tlsConfig with the CA and a serverName.
   endpoint: {}
 
 # An existing service account.

@@ -6,6 +6,11 @@
 {{- fail (printf "%q is not a valid prefix of names; set fullnameOverride to at most 48 lower-case letters, digits and hyphens, starting with a letter" $name) -}}
 {{- end -}}
 
+{{- if hasKey .Release (print "kvorumUses" $name) -}}
+{{- fail (printf "two copies of the chart have the name %s; set a different fullnameOverride in each" $name) -}}
+{{- end -}}
+{{- $_ := set .Release (print "kvorumUses" $name) true -}}
+
 {{- if ne (empty .Values.secrets.password) (empty .Values.secrets.clusterSecret) -}}
 {{- fail "secrets: only one of password and clusterSecret is set; set both, or neither to use an existing Secret" -}}
 {{- end -}}

@@ -14,6 +14,7 @@ spec:
     {{- $sources := list "__meta_kubernetes_namespace" "__meta_kubernetes_pod_label_app_kubernetes_io_name" }}
     {{- $cluster := dict "targetLabel" "cluster" "sourceLabels" $sources "separator" "/" }}
     {{- $scheme := ternary "http" "https" (empty .Values.tls.secret) }}
-    {{- $endpoint := dict "port" "http" "scheme" $scheme "interval" "15s" "relabelings" (list $job $cluster) }}
-    {{- mergeOverwrite $endpoint (.Values.podMonitor.endpoint | default dict) | list | toYaml | nindent 4 }}
+    {{- $endpoint := dict "port" "http" "scheme" $scheme "interval" "15s" }}
+    {{- $endpoint = mergeOverwrite $endpoint (.Values.podMonitor.endpoint | default dict) }}
+    {{- concat (list $job $cluster) ($endpoint.relabelings | default list) | set $endpoint "relabelings" | list | toYaml | nindent 4 }}
 {{- end }}
