@@ -44,12 +44,14 @@ else
   ln -sf /opt/kvorum/bin/kvorum /usr/local/bin/kvorum
 fi
 
-id kvorum >/dev/null 2>&1 || useradd --system --user-group --shell /usr/sbin/nologin kvorum
+if getent group kvorum >/dev/null; then group=--gid=kvorum; else group=--user-group; fi
+id kvorum >/dev/null 2>&1 || useradd --system "$group" --shell /usr/sbin/nologin kvorum
 install -d -o kvorum -g kvorum -m 700 /var/lib/kvorum
 
 # Only the first installation marks the location. Later, a missing marker must raise an alarm.
 if [ -n "$backups" ] && [ ! -e /etc/kvorum/kvorum.conf ]; then
-  [ -d "$backups" ] || install -d -o kvorum -g kvorum -m 700 "$backups"
+  [ -d "$backups" ] || install -d -o kvorum -g kvorum -m 700 "$backups" ||
+    fail "create $backups for the user kvorum (id $(id -u kvorum)), and run this script again"
   runuser -u kvorum -- touch "$backups/kvorum-backups" ||
     fail "the user kvorum (id $(id -u kvorum)) can't write to $backups; change its owner, and run this script again"
 fi

@@ -30,6 +30,10 @@ test('a flag overrides a variable, which overrides the last line of the file', (
   });
 });
 
+test('without a dir, include finds a file beside the including one', () => {
+  expect(load('include b.conf', { 'b.conf': 'port 2' }).config.port).toBe(2);
+});
+
 test("kvorum's paths start at the file, and Redis's at dir", () => {
   const own = load('data-dir "dä ta"\nbackup-to ..\npassword-file p', { p: 'sesame \n' });
   expect(own.config).toMatchObject({
@@ -54,6 +58,8 @@ test.each([
   ['appendonly no\nappendfsync no\nsave ""', { fsync: 'always' }],
   ['protected-mode no', { insecure: false }],
   ['bind 127.0.0.1 -::1', { host: '127.0.0.1' }],
+  ['bind -::1 127.0.0.1', { host: '127.0.0.1' }],
+  ['log-format legacy', { logFormat: 'text' }],
   ['bind * -::*\ninsecure yes', { host: '0.0.0.0' }],
   ['bind 127.0.0.1 10.0.0.1\ninsecure yes', { host: '10.0.0.1' }],
   ['requirepass a\nrequirepass ""\ntls-port 0\nslaveof NO ONE', { password: null, tlsPort: null }],

@@ -127,12 +127,12 @@ class FileReader implements ConfigFile {
       else
         this.#attempt(`${place}: include`, () => {
           const pattern = single(words);
-          const paths = /[*?[]/.test(pattern)
-            ? globSync(pattern, { cwd: this.#redisDirectory }).sort()
-            : [pattern];
+          const isBeside =
+            this.#last('dir') === undefined && globSync(pattern, { cwd: dirname(path) }).length > 0;
+          const cwd = isBeside ? dirname(path) : this.#redisDirectory;
+          const paths = /[*?[]/.test(pattern) ? globSync(pattern, { cwd }).sort() : [pattern];
           if (paths.length === 0) this.warnings.push(`${place}: include matches no file`);
-          for (const each of paths)
-            this.#collect(resolve(this.#redisDirectory, each), [...outer, resolve(path)]);
+          for (const each of paths) this.#collect(resolve(cwd, each), [...outer, resolve(path)]);
         });
     }
   }
@@ -168,6 +168,8 @@ class FileReader implements ConfigFile {
 
   #textOf({ place, name, words }: Directive): string {
     if (name === 'loglevel') return REDIS_LOG_LEVELS.get(single(words).toLowerCase()) ?? single(words);
+    // The names of Valkey's plain formats.
+    if (name === 'log-format' && /^(?:legacy|logfmt)$/i.test(single(words))) return 'text';
     if (name !== 'bind' || words.length === 0 || words.some(isComment)) return single(words);
     const addresses = words.flatMap((word) => word.split(' '));
     const host = hostAmong(addresses);

@@ -130,7 +130,8 @@ export function hostAmong(addresses: readonly string[]): string {
       .replace(/^::\*$/, '::'),
   );
   if (hosts.includes('0.0.0.0')) return '0.0.0.0';
-  const [host = hosts[0] ?? '', another] = hosts.filter((each) => !isLoopback(each));
+  const required = hosts[addresses.findIndex((each) => !each.startsWith('-'))];
+  const [host = required ?? hosts[0] ?? '', another] = hosts.filter((each) => !isLoopback(each));
   if (another !== undefined)
     throw new InvalidValue('names several networks; keep one address, or use 0.0.0.0');
   // Redis binds only IPv6 then, but a node would accept IPv4 too.

@@ -1,6 +1,6 @@
 /** Issues certificates with the `openssl` program, because Node can only read them. */
 import { spawnSync } from 'node:child_process';
-import { generateKeyPairSync, randomBytes } from 'node:crypto';
+import { generateKeyPairSync, randomBytes, X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -26,6 +26,8 @@ interface CertificateRequest {
 const DAY_MS = 86_400_000;
 /** Validity starts a day early, because the clocks of the nodes may be behind this machine's. */
 const CA_DAYS = [-1, 3650] as const;
+/** A certificate stops working when its CA expires, so renewing it shortly before that is no remedy. */
+const CA_LIFE_MS_MIN: number = 30 * 86_400_000;
 const NODE_DAYS = [-1, 365] as const;
 
 /** `openssl ca` is the only subcommand that accepts a start date in all releases. */
@@ -59,6 +61,11 @@ export function newAuthority(name: string): Pair {
 }
 
 export function nodeCertificate(issuer: Pair, key: string, name: string, hosts: readonly string[]): string {
+  const { validToDate } = new X509Certificate(issuer.cert);
+  if (validToDate.getTime() < Date.now() + CA_LIFE_MS_MIN)
+    throw new CommandError(
+      `operator/ca.crt is valid only until ${validToDate.toISOString()}; replace it and its key first: see "Change the CA" in docs/operations/tls.md`,
+    );
   const names = Array.from(new Set(hosts), (host) => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`);
   const extensions = [
     'basicConstraints=critical,CA:FALSE',

@@ -34,8 +34,11 @@ export interface Plan {
 
 /** The nodes run without privileges. */
 const PORT_MIN = 1024;
-/** The data directory, and the directories that the systemd unit hides. */
-const NOT_FOR_BACKUPS = /^\/(?:var\/lib\/kvorum|home|root|run\/user|tmp|var\/tmp)(?=\/|$)/;
+/**
+ * Directories that the node or an upgrade replaces, that a reboot empties, or that the systemd unit protects.
+ */
+const NOT_FOR_BACKUPS =
+  /^\/(?:var\/lib\/kvorum|opt\/kvorum|boot|dev|etc|home|proc|root|run|sys|usr|tmp|var\/tmp)(?=\/|$)/;
 
 /** Validates and normalizes all values. */
 export function checkedPlan(plan: Omit<Plan, 'port'> & { readonly port: number | string }): Plan {

@@ -1,5 +1,5 @@
 /** The text files that `kvorum init` writes. The unit, the script and HAProxy's file come from `deploy`. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
@@ -7,11 +7,12 @@ import { inUrl } from '../../server/addresses.ts';
 import { HTTP_PORT_OFFSET } from '../../server/config.ts';
 import { packageFile } from '../../server/package-files.ts';
 import type { Machine, Plan } from './plan.ts';
+import { CommandError } from '../../common/command-error.ts';
 
 export function sharedSettings({ backupTo }: Plan): string {
   return `# The settings that all nodes share: see docs/operations/configuration-file.md.
 # You can edit this file. Neither kvorum init nor install.sh replaces it.
-include /etc/kvorum/node.conf
+include node.conf
 
 # A node that has lost its disk replaces its old member, and never starts an empty cluster.
 id auto
@@ -50,13 +51,14 @@ peers ${plan.nodes.map((node) => `${node.name}=${urlOf(plan, node.host)}`).join(
 }
 
 export function systemdUnit({ backupTo }: Plan): string {
-  // With "-", the node also starts without its backup location, and raises an alarm.
-  const writable = isUrl(backupTo) ? '' : `ReadWritePaths=-${backupTo}\n`;
   return fromDeploy('systemd/kvorum.service', [
     [/(?<=Settings: \S+)\.env/, '.conf'],
     [/^After=.*/m, '$& remote-fs.target'],
     [/^ExecStart=.*/m, '$& /etc/kvorum/kvorum.conf'],
-    [/^Environment=KVORUM_DATA_DIR=.*\n/m, writable],
+    [/^Environment=KVORUM_DATA_DIR=.*\n/m, ''],
+    // With ReadWritePaths, a stale or hung mount would keep the node from starting and from raising its
+    // alarm.
+    [/^ProtectSystem=strict/m, isUrl(backupTo) ? '$&' : 'ProtectSystem=full'],
     [/^EnvironmentFile=/m, '$&-'],
   ]);
 }
@@ -99,8 +101,13 @@ function urlOf({ port }: Plan, host: string): string {
 }
 
 function fromDeploy(name: string, edits: readonly (readonly [RegExp, string])[]): string {
+  const path = packageFile(`../deploy/${name}`);
+  if (!existsSync(path))
+    throw new CommandError(
+      `this installation has no deploy/${name}; run kvorum init from the archive or the npm package`,
+    );
   // Git may have converted the line ends on Windows.
-  let text = readFileSync(packageFile(`../deploy/${name}`), 'utf8').replaceAll('\r\n', '\n');
+  let text = readFileSync(path, 'utf8').replaceAll('\r\n', '\n');
   for (const [pattern, replacement] of edits) {
     if (!pattern.test(text)) throw new Error(`deploy/${name} has no line that matches ${pattern}`);
     text = text.replace(pattern, replacement);

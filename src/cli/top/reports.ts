@@ -46,7 +46,15 @@ export async function showMemory(prefix: string, flags: TopFlags): Promise<void>
     ['SHARE', 'MEMORY', 'KEYS', 'TYPE'],
     ...types.map((row) => [...cells(row), row.id]),
   ]);
-  print(flags, result, total.count === 0 ? ['no keys that this user may read'] : lines);
+  print(
+    flags,
+    result,
+    total.count === 0
+      ? [
+          `no keys that this user may read${/[*?]/.test(prefix) ? '; the argument is a prefix, not a pattern' : ''}`,
+        ]
+      : lines,
+  );
 }
 
 async function scanMemory(prefix: string, flags: TopFlags): Promise<MemorySums> {

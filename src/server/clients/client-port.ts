@@ -463,7 +463,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.#passwordOverridden = this.users.overruled;
     if (this.#passwordOverridden)
       this.#options.logger.warn(
-        'the --password of this node is not a password of the user default: ACL SETUSER has replaced it on all nodes',
+        'the --password of this node is not a password of the user default: ACL SETUSER or a user line has stored that user for all nodes; change its password with ACL SETUSER',
       );
   }
 

@@ -54,13 +54,33 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     );
   });
 
+  test('does not renew certificates whose CA is about to expire', async () => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    const [cert, key] = [join(dir, 'operator/ca.crt'), join(dir, 'operator/ca.key')];
+    await run('openssl', ['req', '-x509', '-key', key, '-subj', '/CN=old', '-days', '5', '-out', cert]);
+    await expect(init('--renew')).rejects.toThrow(/ca.crt is valid only until/);
+  });
+
+  test('writes settings that can be checked before they are installed', async () => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    const file = join(dir, 'n1/kvorum.conf');
+    appendFileSync(file, 'memory 256mb\nmaxmemory 4gb\nuser default on >another ~* +@all\n');
+    expect(await kvorum('serve', file, '--check')).toMatch(
+      /maxmemory is more than.*passwords of default.*is valid/s,
+    );
+  });
+
   test.each([
-    ['/mnt/backups/', ['ReadWritePaths=-/mnt/backups'], 'yes'],
-    ['s3://bucket/shop', null, 'no'],
+    ['/mnt/backups/', ['ProtectSystem=full'], 'yes'],
+    ['s3://bucket/shop', ['ProtectSystem=strict'], 'no'],
   ])('adapts the unit and the settings to backups in %s', async (location, writable, marker) => {
     const { dir, init } = newDirectory();
     await init(`127.0.0.1 --backup-to ${location}`);
-    expect(filesIn(dir)['n1/kvorum.service']!.match(/^ReadWritePaths.*/gm)).toEqual(writable);
+    expect(filesIn(dir)['n1/kvorum.service']!.match(/^(?:ReadWritePaths|ProtectSystem).*/gm)).toEqual(
+      writable,
+    );
     expect(filesIn(dir)['n1/kvorum.conf']).toContain(`require-backup-marker ${marker}`);
   });
 
