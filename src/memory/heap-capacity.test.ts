@@ -258,3 +258,21 @@ test('large hashes lower the limit as they are stored, not at the next collectio
   capacity.refresh(670 * MIB);
   expect([capacity.limit(670 * MIB) / MIB, limitAfter(900)]).toEqual([485, 485]);
 });
+
+test('unused pages make a cache evict at most a quarter while another member has no headroom', () => {
+  const { capacity, limitAfter } = fullNodeWithHeadroom();
+  capacity.membersHaveHeadroom = false;
+  heap.unused = 300 * MIB;
+  let counted = limitAfter(700) * MIB;
+  for (let evictions = 0; evictions < 20; evictions++) counted = capacity.limit(counted);
+  expect(counted / MIB).toBe(0.75 * 670);
+});
+
+test('deleting much off-heap data starts one collection, so that writes get its memory', () => {
+  useLargeHeap(30);
+  const capacity = new HeapCapacity();
+  capacity.limit(0);
+  Object.assign(heap, { count: 2, outside: 600 * MIB, started: 0 });
+  for (const mib of [600, 450, 450]) capacity.refresh(mib * MIB);
+  expect(heap.started).toBe(1);
+});

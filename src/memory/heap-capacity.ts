@@ -91,6 +91,11 @@ const TOLERANCE = { least: 0.15, most: 1 / 2, withOldValues: 5 / 2 } as const;
  * The fraction of the headroom that pages may take. The rest is for the requests that are already accepted.
  */
 const HEADROOM_SHARE = 3 / 4;
+/**
+ * This fraction of the limit fits on a member without headroom, even if a third of its pages is unused. A
+ * leader with headroom goes no lower for its own pages, because eviction does not make V8 release them.
+ */
+const SHARE_WITH_UNUSED_PAGES = 3 / 4;
 
 const COLLECT_EVERY_MS = 5000;
 /**
@@ -160,6 +165,8 @@ export class HeapCapacity {
    */
   #collection = -1;
   #countedThen = 0;
+  /** The value of `#collection` when deleted off-heap data last started a collection. */
+  #deletedAfter = -1;
   #packedThen = 0;
   #uncountedThen = 0;
   /** The largest size of the data, as the store counts it, since the server's last blocking collection. */
@@ -285,6 +292,7 @@ export class HeapCapacity {
         this.#measure(counted);
       }
       this.#countedPeak = Math.max(this.#countedPeak, counted);
+      this.#collectDeleted(counted);
       if (counted < this.#limit || !this.#needsCollection) return;
       if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedPeak / 2 - MIB)) return void this.#collect();
       // Most of the data was deleted, for example by FLUSHALL. Its garbage must not cause the next write to
@@ -316,6 +324,16 @@ export class HeapCapacity {
     return performance.now() - burst.at < COLLECT_EVERY_MS;
   }
 
+  /**
+   * Until the next collection, {@link deletedOffHeap} takes the reserve that the writes to a full cache need.
+   */
+  #collectDeleted(counted: number): void {
+    if (this.deletedOffHeap(counted) <= this.reserve * REMEASURE_SHARE) return;
+    if (this.#deletedAfter !== this.#collection) this.#collectionRequestedAt = -Infinity;
+    this.#deletedAfter = this.#collection;
+    this.#collect();
+  }
+
   #measure(counted: number): void {
     const { count, aliveBytes } = lastCollected();
     const packed = this.packed();
@@ -342,14 +360,13 @@ export class HeapCapacity {
     const allPages = pages + Math.min(young, this.#grown(counted - packed.counted)) * PAGES_PER_BYTE;
     const beyond = packedBeyondHeap(packed.onAllNodes, this.#smallest);
     const hasHeadroom = HEADROOM_BYTES > 0 && this.membersHaveHeadroom;
-    const inHeadroom = hasHeadroom
-      ? Math.min(spareBytes(), pageLimit(this.#heap) * PAGES_MAX - allPages)
-      : -Infinity;
+    const inHeadroom =
+      HEADROOM_BYTES > 0 ? Math.min(spareBytes(), pageLimit(this.#heap) * PAGES_MAX - allPages) : -Infinity;
     const inHeap = Math.min(
       this.#heap * USED_MAX - Math.max(used, packed.used === 0 ? 0 : aliveBytes + packed.used - beyond),
       this.#heap * PAGES_MAX - allPages,
     );
-    const left = Math.max(inHeap, inHeadroom);
+    const left = hasHeadroom ? Math.max(inHeap, inHeadroom) : inHeap;
     this.#isOutOfPages = left <= 0 && allPages >= this.#heap * PAGES_RESERVE_UP_TO;
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
     const alive = aliveBytes + this.#packedThen - beyond + Math.max(0, this.#outside + beyond - free);
@@ -362,7 +379,8 @@ export class HeapCapacity {
       ? byCount + this.#correctionFor(estimate + this.#uncountedThen - byCount) - this.uncounted()
       : estimate;
     const limit = Math.max(measured - this.copied(), Math.min(measured, byCount)) - packed.extraOnOlderNodes;
-    this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
+    const lowest = inHeadroom > 0 ? limit * SHARE_WITH_UNUSED_PAGES : -Infinity;
+    this.#limit = left > 0 ? limit : Math.min(limit, Math.max(lowest, counted + left));
     const isMeasured = Math.abs(counted - this.#countedThen) < this.reserve * REMEASURE_SHARE;
     this.#needsCollection = !hasHeadroom || left <= 0 || this.#correction < 0 || !isMeasured;
     this.#remeasureAt = Math.min(
