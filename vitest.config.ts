@@ -19,12 +19,12 @@ const SHARING = [
   'src/{backup,common,files,formats,raft,store,wal}/**/*.test.ts',
   'src/cli/{backup,dev,repl,shard}/**/*.test.ts',
   'src/server/{access,activity,console,health,rescue,sentinel,shards,transactions,watch}/**/*.test.ts',
-  'test/unit/**/*.test.ts',
+  'test/suites/unit/**/*.test.ts',
 ];
-/** Left out of `npm test`; `.ci/full` runs them. */
+/** Only `.ci/full` runs these. */
 const SLOW = '**/*.slow.test.ts';
 
-/** Tests live beside what they test (`src`) or in a folder per kind of environment (`test`). */
+/** Tests live beside what they test (`src`) or in a folder per kind of environment (`test/suites`). */
 const PROJECTS: readonly Project[] = [
   { name: 'unit-shared', include: SHARING, exclude: [SLOW], ...IN_PROCESS, isolate: false },
   {
@@ -34,19 +34,17 @@ const PROJECTS: readonly Project[] = [
     ...IN_PROCESS,
   },
   { name: 'sim', include: ['test/sim/**/*.test.ts'], exclude: [SLOW], ...IN_PROCESS, isolate: false },
-  { name: 'slow', include: [`{src,test/unit,test/sim}/${SLOW}`], ...IN_PROCESS, testTimeout: 180_000 },
-  { name: 'integration', include: ['test/integration/*.test.ts'], exclude: [SLOW], ...PROCESSES },
-  { name: 'integration-slow', include: [`test/{integration,upgrade}/${SLOW}`], ...PROCESSES },
-  { name: 'upgrade', include: ['test/upgrade/**/*.test.ts'], exclude: [SLOW], ...PROCESSES },
-  { name: 'system', include: ['test/{system,http}/**/*.test.ts'], ...PROCESSES },
-  { name: 'libraries', include: ['test/libraries/*.test.ts'], ...PROCESSES },
-  { name: 'console', include: ['test/console/*.test.ts'], exclude: [SLOW], ...PROCESSES, maxWorkers: 1 },
-  { name: 'console-slow', include: [`test/console/${SLOW}`], ...PROCESSES, maxWorkers: 1 },
+  { name: 'slow', include: [`{src,test/suites/unit,test/sim}/${SLOW}`], ...IN_PROCESS, testTimeout: 180_000 },
+  { name: 'integration', include: ['test/suites/integration/*.test.ts'], ...PROCESSES },
+  { name: 'upgrade', include: ['test/suites/upgrade/**/*.test.ts'], ...PROCESSES },
+  { name: 'system', include: ['test/suites/system/**/*.test.ts'], ...PROCESSES },
+  { name: 'libraries', include: ['test/suites/libraries/*.test.ts'], ...PROCESSES },
+  { name: 'console', include: ['test/suites/console/*.test.ts'], ...PROCESSES, maxWorkers: 1 },
   {
     // Containers: an image is built first, and one cluster at a time has the machine to itself.
     name: 'cluster',
-    include: ['test/cluster/*.test.ts'],
-    globalSetup: [...PROCESSES.globalSetup, 'test/cluster/setup.ts'],
+    include: ['test/suites/cluster/*.test.ts'],
+    globalSetup: [...PROCESSES.globalSetup, 'test/suites/cluster/setup.ts'],
     // Its own helper container would have to be pulled, and the tests clean up by themselves.
     env: { TESTCONTAINERS_RYUK_DISABLED: 'true', TESTCONTAINERS_HOST_OVERRIDE: '127.0.0.1' },
     testTimeout: 180_000,

@@ -177,7 +177,7 @@ function install(tarball: string): string {
 function compileProgram(): string {
   const types = `@types/node@${manifest.devDependencies['@types/node']}`;
   run('npm', ['install', ...QUIETLY, '--ignore-scripts', types]);
-  copyFileSync(join(ROOT, 'test/package/program.ts'), join(PACKED, 'program.ts'));
+  copyFileSync(join(ROOT, 'test/support/package/program.ts'), join(PACKED, 'program.ts'));
   // Without `skipLibCheck`, the package's own declarations are checked, too.
   const compilerOptions = { module: 'nodenext', target: 'es2023', strict: true, skipLibCheck: false };
   writeFileSync(join(PACKED, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['program.ts'] }));
@@ -211,7 +211,7 @@ function checkUnsupportedRuntimes(): string {
 
 /** Bundles an application with esbuild, and runs it where no package is installed. */
 function runBundled(file: string, flags: readonly string[]): string {
-  copyFileSync(join(ROOT, 'test/package/bundled.ts'), join(PACKED, 'bundled.ts'));
+  copyFileSync(join(ROOT, 'test/support/package/bundled.ts'), join(PACKED, 'bundled.ts'));
   writeFileSync(
     join(PACKED, 'application.js'),
     "import { useKvorum } from './bundled.ts'; useKvorum(process.argv[2]).then(console.log);",

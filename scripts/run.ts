@@ -28,13 +28,13 @@ const GROUPS: Readonly<Record<string, Group>> = {
     builds: true,
     programs: {
       ...Object.fromEntries(WORKLOADS.map((name) => [name, `test/soak/main.ts ${name}`])),
-      cpu: 'test/cpu/main.ts',
-      extremes: 'test/extremes/main.ts',
-      http: 'test/http/main.ts',
-      large: 'test/large/main.ts',
-      memory: 'test/memory/main.ts',
-      shards: 'test/shards/main.ts',
-      upgrade: 'test/upgrade/main.ts',
+      cpu: 'test/soak/cpu/main.ts',
+      extremes: 'test/soak/extremes/main.ts',
+      http: 'test/soak/http/main.ts',
+      large: 'test/soak/large/main.ts',
+      memory: 'test/soak/memory/main.ts',
+      shards: 'test/soak/shards/main.ts',
+      upgrade: 'test/soak/upgrade/main.ts',
     },
   },
   bench: {
@@ -59,7 +59,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
 };
 
 const DEFAULT_PROJECTS = ['unit-shared', 'unit', 'integration'];
-/** The Vitest projects that have a package of their own in `test/`. */
+/** The Vitest projects that have a package of their own in `test/suites`. */
 const PACKAGES = ['libraries', 'console'];
 
 /** Exits if the command fails. */
@@ -72,9 +72,9 @@ function run(command: string, ...args: readonly string[]): void {
 function runTests(args: readonly string[]): void {
   const words = args.flatMap((arg) => arg.split('='));
   const projects = words.filter((_, at) => words[at - 1] === '--project');
-  for (const name of PACKAGES.filter((each) => projects.some((project) => project.startsWith(each)))) {
-    run('npm', 'ci', '--prefix', `test/${name}`);
-    run('tsc', '-p', `test/${name}`);
+  for (const name of PACKAGES.filter((each) => projects.includes(each))) {
+    run('npm', 'ci', '--prefix', `test/suites/${name}`);
+    run('tsc', '-p', `test/suites/${name}`);
   }
   const defaults = ['--reporter=dot', ...DEFAULT_PROJECTS.flatMap((name) => ['--project', name])];
   run(

@@ -31,7 +31,7 @@ jobs:
       - run: npm ci
       - name: Check that the tag names the version of the package
         run: test "v$(npm run -s kvorum -- --version)" = "$GITHUB_REF_NAME"
-      - run: npm test -- --project system test/system/node-archive.test.ts
+      - run: npm test -- --project system test/suites/system/node-archive.test.ts
       - run: npm run archive -- --out release
       - name: Build the image
         working-directory: release

@@ -1,6 +1,6 @@
 /**
- * Loads libraries from the package in test/libraries. The types are declared here, because `npm run check`
- * must pass without that package.
+ * Loads libraries from the package in test/suites/libraries. The types are declared here, because `npm run
+ * check` must pass without that package.
  */
 import type { EventEmitter } from 'node:events';
 import { createRequire } from 'node:module';
@@ -39,13 +39,13 @@ interface Libraries {
   readonly 'connect-redis': { readonly RedisStore: new (options: object) => SessionStore };
 }
 
-const require = createRequire(new URL('../../test/libraries/', import.meta.url));
+const require = createRequire(new URL('../../test/suites/libraries/', import.meta.url));
 
 export function library<Name extends keyof Libraries>(name: Name): Libraries[Name] {
   try {
     require.resolve(name);
   } catch {
-    fail(`${name} is not installed; run npm ci --prefix test/libraries`);
+    fail(`${name} is not installed; run npm ci --prefix test/suites/libraries`);
   }
   return require(name) as Libraries[Name];
 }

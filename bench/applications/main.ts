@@ -1,6 +1,6 @@
 /**
  * The command `npm run bench -- applications` runs BullMQ, a list queue, a rate limiter and sessions on three
- * proxies, and on Redis with two replicas. It needs `npm ci --prefix test/libraries`. The method is in
+ * proxies, and on Redis with two replicas. It needs `npm ci --prefix test/suites/libraries`. The method is in
  * docs/internals/benchmarking.md. The tables go to stdout, and progress to stderr.
  *
  * ```

@@ -1,6 +1,6 @@
 /**
  * The requests that measure each row of the command table. A row gets the shortest request that its `usage`
- * allows, and its samples from `test/steps/samples.ts`, which visit whole values.
+ * allows, and its samples from `test/support/steps/samples.ts`, which visit whole values.
  *
  * Requests are lines of words. `#` stands for the size, `%` for the number of an element, which differs from
  * call to call, and `@name` for something that only the server knows: see `measure.ts`. A case of
@@ -12,8 +12,8 @@ import { commandTable, resolve } from '../../src/server/commands/table.ts';
 import { type CommandSpec, mayWait } from '../../src/store/command.ts';
 import { hasKeys, keyReferences } from '../../src/store/key-specs.ts';
 import { sha1 } from '../../src/store/scripts/sha1.ts';
-import { FUNCTION, library, LIBRARY } from '../../test/memory/payloads.ts';
-import { LEASE, SAMPLES } from '../../test/steps/samples.ts';
+import { FUNCTION, library, LIBRARY } from '../../test/soak/memory/payloads.ts';
+import { LEASE, SAMPLES } from '../../test/support/steps/samples.ts';
 
 export interface Case {
   readonly title: string;

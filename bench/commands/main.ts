@@ -12,7 +12,7 @@
  * --kvorum PATH        another build: a built checkout, or its CLI entry file
  * ```
  */
-import { fillRequests } from '../../test/steps/samples.ts';
+import { fillRequests } from '../../test/support/steps/samples.ts';
 import { stopProcess } from '../../test/support/processes.ts';
 import { fail, matching, optionsOf, programAt, redisVersionAt } from '../options.ts';
 import { CLI, freePorts, freshFolder, HOST, start, until } from '../processes.ts';

@@ -3,7 +3,7 @@
  * and strace are. A write that takes longer than 1 ms costs about two more system calls.
  */
 import { WAIT_MS_MAX } from '../../src/wal/write-thread.ts';
-import { hookDirectWrites } from '../../test/support/disk-faults.ts';
+import { hookDirectWrites } from '../../test/support/faults/disk-faults.ts';
 
 hookDirectWrites('performance.now = () => 0; return write();');
 const { wait } = Atomics;

@@ -1,4 +1,4 @@
-/** Two stores on one directory. `test/system/library-processes.test.ts` has them in two processes. */
+/** Two stores on one directory. `test/suites/system/library-processes.test.ts` has them in two processes. */
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
-import { MANIFEST } from '../../test/formats/snapshot.ts';
+import { MANIFEST } from '../../test/support/formats/snapshot.ts';
 import { Wal, WalError } from '../wal/wal.ts';
 import { Journal } from './journal.ts';
 import { type Change, open, type Store, StoreError, type StoreOptions } from './index.ts';

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
-import { type Recorded, SERVERS } from '../../test/formats/servers.ts';
+import { type Recorded, SERVERS } from '../../test/support/formats/servers.ts';
 import { addingCommands, LARGE_BYTES } from '../formats/commands.ts';
 import type { TextOptions } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';

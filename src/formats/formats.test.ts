@@ -19,7 +19,7 @@ import {
 } from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { NEWER, SAMPLES } from '../../test/differential/dumps.ts';
-import { LIBRARY, MANIFEST, readRecordedKeys, SNAPSHOT } from '../../test/formats/snapshot.ts';
+import { LIBRARY, MANIFEST, readRecordedKeys, SNAPSHOT } from '../../test/support/formats/snapshot.ts';
 import { crc64 } from '../store/rdb/crc64.ts';
 import { Harness } from '../store/testing/harness.ts';
 import { commandsOf } from './commands.ts';

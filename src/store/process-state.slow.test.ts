@@ -6,7 +6,7 @@ import * as fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { commandOf, Source } from '../../test/differential/group.ts';
 import { loadGroups } from '../../test/differential/groups.ts';
-import { ENDLESS, GREEDY, UNCOMPILABLE } from '../../test/replicas/scripts.ts';
+import { ENDLESS, GREEDY, UNCOMPILABLE } from '../../test/soak/replicas/scripts.ts';
 import type * as Arity from './arity.ts';
 import type { StateMachine } from './state-machine.ts';
 import type * as Stores from './state-machine.ts';

@@ -5,7 +5,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
-import { FaultyStorage, Stopped } from '../../test/unit/wal/faulty-storage.ts';
+import { FaultyStorage, Stopped } from '../../test/support/wal/faulty-storage.ts';
 import {
   type Action,
   append,
@@ -17,7 +17,7 @@ import {
   replace,
   Runner,
   TRIO,
-} from '../../test/unit/wal/model.ts';
+} from '../../test/support/wal/model.ts';
 import { asIndex, asTerm, EntryType } from '../raft/types.ts';
 import { encodePage } from './page.ts';
 import { Wal, WalError } from './wal.ts';

@@ -1,8 +1,16 @@
 /** Power losses and process crashes at every operation of a script that uses every feature of the log. */
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { coin, FaultyStorage, Stopped } from '../../test/unit/wal/faulty-storage.ts';
-import { type Action, append, digest, options, readAll, replace, Runner } from '../../test/unit/wal/model.ts';
+import { coin, FaultyStorage, Stopped } from '../../test/support/wal/faulty-storage.ts';
+import {
+  type Action,
+  append,
+  digest,
+  options,
+  readAll,
+  replace,
+  Runner,
+} from '../../test/support/wal/model.ts';
 import { Wal, WalError, type WalOptions } from './wal.ts';
 
 /**

@@ -12,7 +12,7 @@
  * acknowledged.
  */
 import { describe, expect, test } from 'vitest';
-import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
+import { FaultyStorage } from '../../test/support/wal/faulty-storage.ts';
 import {
   type Action,
   append,
@@ -25,7 +25,7 @@ import {
   replace,
   Runner,
   TRIO,
-} from '../../test/unit/wal/model.ts';
+} from '../../test/support/wal/model.ts';
 import type { Configuration } from '../raft/types.ts';
 import { Wal, WalError } from './wal.ts';
 

@@ -1,7 +1,7 @@
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
+import { FaultyStorage } from '../../test/support/wal/faulty-storage.ts';
 import {
   type Action,
   append,
@@ -12,7 +12,7 @@ import {
   options,
   replace,
   TRIO,
-} from '../../test/unit/wal/model.ts';
+} from '../../test/support/wal/model.ts';
 import { asNodeId, type Configuration } from '../raft/types.ts';
 import { inspect, inspectDirectory, type Inspection } from './inspect.ts';
 import { forceNewCluster } from './new-cluster.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
+import { FaultyStorage } from '../../test/support/wal/faulty-storage.ts';
 import {
   append,
   closedAfter,
@@ -11,7 +11,7 @@ import {
   readAll,
   type Runner,
   TRIO,
-} from '../../test/unit/wal/model.ts';
+} from '../../test/support/wal/model.ts';
 import { encodeConfiguration } from '../raft/configuration.ts';
 import { asIndex, asNodeId, type Configuration, EntryType } from '../raft/types.ts';
 import { inspect } from './inspect.ts';

@@ -1,7 +1,7 @@
 /** Which node a data directory belongs to, before and after it is set up. */
 import { describe, expect, test } from 'vitest';
-import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
-import { DIRECTORY, options } from '../../test/unit/wal/model.ts';
+import { FaultyStorage } from '../../test/support/wal/faulty-storage.ts';
+import { DIRECTORY, options } from '../../test/support/wal/model.ts';
 import { claimDirectory, Wal } from './wal.ts';
 
 const owner = { nodeId: 'n1', group: 'main' };

@@ -1,8 +1,8 @@
 /** Power losses on a disk with physical sectors of 4 KiB, which destroy every block that is being written. */
 import { describe, expect, test } from 'vitest';
 import { kernelError } from '../../test/sim/file-system.ts';
-import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
-import { type Action, append, replace, Runner } from '../../test/unit/wal/model.ts';
+import { FaultyStorage } from '../../test/support/wal/faulty-storage.ts';
+import { type Action, append, replace, Runner } from '../../test/support/wal/model.ts';
 import { BLOCK_BYTES, SECTOR_BYTES } from './storage.ts';
 
 const SCRIPT: readonly Action[] = [

@@ -1,6 +1,6 @@
 /** The guarantees of the log for its callers, without errors and with failing operations. */
 import { describe, expect, test } from 'vitest';
-import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
+import { FaultyStorage } from '../../test/support/wal/faulty-storage.ts';
 import {
   appendTo,
   blocksOf,
@@ -10,7 +10,7 @@ import {
   INITIAL,
   options,
   Runner,
-} from '../../test/unit/wal/model.ts';
+} from '../../test/support/wal/model.ts';
 import { asIndex, asNodeId, asTerm, type Entry, EntryType } from '../raft/types.ts';
 import type { Append } from './appender.ts';
 import { Wal, type WalOptions } from './wal.ts';

@@ -14,8 +14,8 @@
  */
 import { parseArgs } from 'node:util';
 import { SLOTS } from '../../src/store/slots/slot.ts';
-import { Cluster } from '../integration/cluster.ts';
-import { Sharded } from '../integration/sharded.ts';
+import { Cluster } from '../support/nodes/cluster.ts';
+import { Sharded } from '../support/nodes/sharded.ts';
 import { ConnectionLostError, elements, RespClient } from '../support/resp-client.ts';
 import { areEquivalent, CLOSED } from './compare.ts';
 import { crossShard } from './cross-shard.ts';

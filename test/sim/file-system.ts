@@ -4,7 +4,8 @@
  * synced survive change by change.
  *
  * All operations are synchronous. Two implementations of `Storage` add timing and faults: the simulator's
- * disk (`node-world/storage.ts`) and the one for unit tests of the log (`test/unit/wal/faulty-storage.ts`).
+ * disk (`node-world/storage.ts`) and the one for unit tests of the log
+ * (`test/support/wal/faulty-storage.ts`).
  */
 import { WalError } from '../../src/wal/errors.ts';
 import { type OpenMode, SECTOR_BYTES, type StorageFile } from '../../src/wal/storage.ts';

@@ -1,9 +1,9 @@
 /** The faults that tests inject into real nodes. Those that take any {@link Machines} work on containers. */
-import { fillDisk, freeDisk } from '../cluster/disks.ts';
-import { type Direction, type Machine, type Machines, statusOf } from '../cluster/machines.ts';
-import type { Processes } from '../cluster/processes.ts';
-import type { Cluster, NodeProcess } from '../integration/cluster.ts';
-import { change, voters } from '../integration/members.ts';
+import { fillDisk, freeDisk } from '../support/faults/disks.ts';
+import { type Direction, type Machine, type Machines, statusOf } from '../support/faults/machines.ts';
+import type { Processes } from '../support/faults/processes.ts';
+import type { Cluster, NodeProcess } from '../support/nodes/cluster.ts';
+import { change, voters } from '../support/nodes/members.ts';
 import type { Random } from '../sim/random.ts';
 import { until } from '../support/wait.ts';
 

@@ -1,8 +1,8 @@
 /** Chooses the faults of a run and their victims, migrates slots, and counts both. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keySlot } from '../../src/store/slots/slot.ts';
-import type { Processes } from '../cluster/processes.ts';
-import type { Cluster, NodeProcess } from '../integration/cluster.ts';
+import type { Processes } from '../support/faults/processes.ts';
+import type { Cluster, NodeProcess } from '../support/nodes/cluster.ts';
 import { Random } from '../sim/random.ts';
 import { SoakError } from '../support/soak.ts';
 import { until } from '../support/wait.ts';

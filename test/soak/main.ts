@@ -7,14 +7,14 @@
  *   npm run soak -- applications [--shards 1] [--through haproxy,sentinel,cluster]
  *   npm run soak -- transactions [--backups 0] [--clients 8]
  */
-import { applications, DEPLOYMENTS } from '../applications/run.ts';
-import { watches } from '../http/watches.ts';
-import { locks } from '../locks/run.ts';
-import { permissions } from '../permissions/run.ts';
-import { replicas } from '../replicas/run.ts';
-import { keys } from '../shards/load.ts';
+import { applications, DEPLOYMENTS } from './applications/run.ts';
+import { watches } from './http/watches.ts';
+import { locks } from './locks/run.ts';
+import { permissions } from './permissions/run.ts';
+import { replicas } from './replicas/run.ts';
+import { keys } from './shards/load.ts';
 import { soak, SoakError } from '../support/soak.ts';
-import { transactions } from '../transactions/run.ts';
+import { transactions } from './transactions/run.ts';
 import { runSoak, type Soak, type SoakWorkload } from './run.ts';
 
 // An interrupted run must not leave paused nodes or mounted disks behind.

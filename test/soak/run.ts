@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { Processes, type ProcessOptions } from '../cluster/processes.ts';
+import { Processes, type ProcessOptions } from '../support/faults/processes.ts';
 import { SoakError } from '../support/soak.ts';
 import { until } from '../support/wait.ts';
 import { Injector, type PlannedFault, type Selection, selectFaults, type Victims } from './injector.ts';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Cluster as IoredisCluster, Redis, type RedisOptions } from 'ioredis';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
-import { Cluster } from '../integration/cluster.ts';
+import { Cluster } from './nodes/cluster.ts';
 import { type Program, stopProcess } from './processes.ts';
 import { type Address, RespClient } from './resp-client.ts';
 

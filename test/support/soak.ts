@@ -1,6 +1,6 @@
 /** The command line of the long-running tests, such as `npm run soak -- replicas`. */
 import { parseArgs } from 'node:util';
-import { numberOption } from '../number-option.ts';
+import { numberOption } from './number-option.ts';
 
 /** A failure whose message is a complete report. The run has kept the directories and logs of its nodes. */
 export class SoakError extends Error {}

@@ -1,4 +1,4 @@
-/** Autosave in a REPL session on a file. Everything else is tested in `test/system/repl.test.ts`. */
+/** Autosave in a REPL session on a file. Everything else is tested in `test/suites/system/repl.test.ts`. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** `test/system/repl.test.ts` compares the output with redis-cli 7.0 itself, if that is installed. */
+/** `test/suites/system/repl.test.ts` compares the output with redis-cli 7.0 itself, if that is installed. */
 import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 

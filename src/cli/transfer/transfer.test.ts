@@ -1,6 +1,6 @@
 /**
  * Imports and exports of a data directory, through the command line. Those of a cluster are tested in
- * `test/system/transfer.test.ts`.
+ * `test/suites/system/transfer/transfer.test.ts`.
  */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { open as openFile } from 'node:fs/promises';
@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import type { WriteStream } from 'node:tty';
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { MANIFEST, readRecordedKeys, SNAPSHOT } from '../../../test/formats/snapshot.ts';
+import { MANIFEST, readRecordedKeys, SNAPSHOT } from '../../../test/support/formats/snapshot.ts';
 import { type TargetCapabilities, STORE_CAPABILITIES } from '../../files/load.ts';
 import { open } from '../../embedded/store.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';

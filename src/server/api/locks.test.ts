@@ -1,4 +1,7 @@
-/** The limits on requests that wait for a lock. `test/http/locks.test.ts` tests the routes on real nodes. */
+/**
+ * The limits on requests that wait for a lock. `test/suites/system/http/locks.test.ts` tests the routes on
+ * real nodes.
+ */
 import fastify from 'fastify';
 import { expect, onTestFinished, test } from 'vitest';
 import { Users } from '../access/users.ts';

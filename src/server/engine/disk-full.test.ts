@@ -1,8 +1,8 @@
 /** A single node with a real log on a disk that is temporarily full, from rejecting writes to recovering. */
 import { pino } from 'pino';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { FaultyStorage } from '../../../test/unit/wal/faulty-storage.ts';
-import { CONFIGURATION, options } from '../../../test/unit/wal/model.ts';
+import { FaultyStorage } from '../../../test/support/wal/faulty-storage.ts';
+import { CONFIGURATION, options } from '../../../test/support/wal/model.ts';
 import { asGroupId, asIndex } from '../../raft/types.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { Wal } from '../../wal/wal.ts';

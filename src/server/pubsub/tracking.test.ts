@@ -1,6 +1,6 @@
 /**
- * Invalidations that test/unit/tracking.slow.test.ts does not compare with Redis: timing, limits, other
- * lanes.
+ * Invalidations that test/suites/unit/tracking.slow.test.ts does not compare with Redis: timing, limits,
+ * other lanes.
  */
 import { beforeEach, expect, test } from 'vitest';
 import type { ClientPort } from '../clients/client-port.ts';

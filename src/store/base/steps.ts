@@ -1,7 +1,7 @@
 /**
  * The prices of common operations for `Meter.work`, in steps of one to two nanoseconds. They decide what a
- * log entry does, so change them only with a new entry format. `test/steps/main.ts` compares them with CPU
- * time.
+ * log entry does, so change them only with a new entry format. `test/support/steps/main.ts` compares them
+ * with CPU time.
  */
 import { meter } from './meter.ts';
 

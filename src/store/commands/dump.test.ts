@@ -1,4 +1,6 @@
-/** DUMP and RESTORE as commands. The contents of dumps are tested in `test/unit/dumps.slow.test.ts`. */
+/**
+ * DUMP and RESTORE as commands. The contents of dumps are tested in `test/suites/unit/dumps.slow.test.ts`.
+ */
 import { describe, expect, test } from 'vitest';
 import { crc64 } from '../rdb/crc64.ts';
 import { eventsOf, Harness } from '../testing/harness.ts';

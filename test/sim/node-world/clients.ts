@@ -4,7 +4,7 @@
  * node, even one that is partitioned from its peers.
  */
 import type { Lane, Request } from '../../../src/server/engine/request.ts';
-import type { Operation, Outcome } from '../../linearizability/history.ts';
+import type { Operation, Outcome } from '../../support/linearizability/history.ts';
 import type { Watch } from '../../../src/store/command.ts';
 import type { Once } from '../../../src/store/replicated/exactly-once.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';

@@ -12,7 +12,7 @@ import { EVICTION_POLICIES } from '../../../src/store/replicated/settings.ts';
 import { dataCommandOf } from '../../../src/store/table.ts';
 import { commandOf, type Group, Source } from '../../differential/group.ts';
 import { loadGroups } from '../../differential/groups.ts';
-import { documents } from '../../replicas/json.ts';
+import { documents } from '../../soak/replicas/json.ts';
 
 const DIFFERENTIAL: readonly Group[] = [...(await loadGroups()).values()];
 

@@ -10,7 +10,7 @@
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { Script } from 'node:vm';
 import { rolldown } from 'rolldown';
-import { mutated } from '../../mutation/mutate.ts';
+import { mutated } from '../mutation/mutate.ts';
 import type * as program from './program.ts';
 
 export type Program = typeof program;

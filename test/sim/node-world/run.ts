@@ -2,8 +2,8 @@
  * One node-world run. It has a phase with faults, in which no invariant may be violated, and then a
  * fault-free phase, in which the cluster must serve requests.
  */
-import { check as isLinearizable } from '../../linearizability/checker.ts';
-import { explain } from '../../linearizability/explain.ts';
+import { check as isLinearizable } from '../../support/linearizability/checker.ts';
+import { explain } from '../../support/linearizability/explain.ts';
 import { check, Failure } from '../failure.ts';
 import { Random } from '../random.ts';
 import type { RunOptions, RunResult } from '../simulation.ts';

@@ -34,7 +34,7 @@ import {
 import { FORMAT_OF } from '../../../src/store/entry-format.ts';
 import type { StateMachine } from '../../../src/store/state-machine.ts';
 import { WalError } from '../../../src/wal/wal.ts';
-import type { Operation } from '../../linearizability/history.ts';
+import type { Operation } from '../../support/linearizability/history.ts';
 import { Checks } from '../checks.ts';
 import { Coverage } from '../coverage.ts';
 import { check, Failure, type Invariant } from '../failure.ts';

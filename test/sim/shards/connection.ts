@@ -1,10 +1,10 @@
-/** Sends the requests of the transaction workload (`test/transactions`) to simulated nodes. */
+/** Sends the requests of the transaction workload (`test/soak/transactions`) to simulated nodes. */
 import type { Client } from '../../../src/server/engine/request.ts';
 import type { Call, Watch } from '../../../src/store/command.ts';
 import { callOfCondition, elseCommand, versionsCommand } from '../../../src/store/commands/conditions.ts';
 import type { Once } from '../../../src/store/replicated/exactly-once.ts';
 import { callOf } from '../../../src/store/table.ts';
-import type { Args, Condition, Connection, Outcome, Request } from '../../transactions/environment.ts';
+import type { Args, Condition, Connection, Outcome, Request } from '../../soak/transactions/environment.ts';
 import { call, callAt, command, type Outcome as Raw, type RequestFactory, transaction } from './caller.ts';
 import type { SimNode } from './node.ts';
 import type { World } from './world.ts';

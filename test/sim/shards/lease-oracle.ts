@@ -2,8 +2,8 @@
 import type { Entry } from '../../../src/store/keyspace/entry.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import type { Lock } from '../../../src/store/types/lock.ts';
-import { checkLocks, describeViolation } from '../../locks/checker.ts';
-import type { LockEvent } from '../../locks/history.ts';
+import { checkLocks, describeViolation } from '../../soak/locks/checker.ts';
+import type { LockEvent } from '../../soak/locks/history.ts';
 import { TAGS } from './clients.ts';
 import type { Group } from './group.ts';
 import type { World } from './world.ts';

@@ -4,7 +4,7 @@
  */
 import { callOf } from '../../../src/store/table.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';
-import type { ProgressEvent } from '../../locks/history.ts';
+import type { ProgressEvent } from '../../soak/locks/history.ts';
 import { call, command, type RequestFactory, type Routing, transaction, waitingLock } from './caller.ts';
 import { TAGS } from './clients.ts';
 import type { KnownLease, SimLock } from './lease-oracle.ts';

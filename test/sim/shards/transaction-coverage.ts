@@ -1,7 +1,7 @@
 /** Counts what happens to transactions across shards, to show that a run's faults have hit them. */
 import { type Ranges, shared } from '../../../src/store/slots/ranges.ts';
 import type { Decision } from '../../../src/store/transactions/messages.ts';
-import type { Outcome, Request } from '../../transactions/environment.ts';
+import type { Outcome, Request } from '../../soak/transactions/environment.ts';
 import type { Group } from './group.ts';
 import type { SimNode } from './node.ts';
 import type { World } from './world.ts';

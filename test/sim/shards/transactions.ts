@@ -1,12 +1,12 @@
 /**
- * Runs the clients of `test/transactions/workload.ts` in the simulator, on slots that are spread over all
- * shards.
+ * Runs the clients of `test/soak/transactions/workload.ts` in the simulator, on slots that are spread over
+ * all shards.
  */
 import { orNull } from '../../../src/server/shards/node.ts';
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
-import type { Environment } from '../../transactions/environment.ts';
-import { type Task, TASKS, Workload } from '../../transactions/workload.ts';
+import type { Environment } from '../../soak/transactions/environment.ts';
+import { type Task, TASKS, Workload } from '../../soak/transactions/workload.ts';
 import { Random } from '../random.ts';
 import { type Order, QUARTERS } from './admin.ts';
 import { type Action, TAGS } from './clients.ts';

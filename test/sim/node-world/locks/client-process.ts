@@ -1,7 +1,7 @@
 /** The process of a simulated lock client. It can be paused, killed and cut off from the cluster. */
-import type { Environment } from '../../../locks/contender.ts';
-import type { LockEvent } from '../../../locks/history.ts';
-import { type Connection, type Outcome, outcomeOfError } from '../../../locks/protocol.ts';
+import type { Environment } from '../../../soak/locks/contender.ts';
+import type { LockEvent } from '../../../soak/locks/history.ts';
+import { type Connection, type Outcome, outcomeOfError } from '../../../soak/locks/protocol.ts';
 import { Random } from '../../random.ts';
 import type { Process } from '../../schedule.ts';
 import type { Machine } from '../machine.ts';

@@ -1,9 +1,9 @@
 /** Runs the lease and lock logic of `kvorum/client` on simulated connections and a simulated clock. */
 import { Coordinator } from '../../../../src/client/coordination/coordinator.ts';
 import type { LeaseService } from '../../../../src/client/coordination/service.ts';
-import type { Environment } from '../../../locks/contender.ts';
-import type { LockLibrary } from '../../../locks/library-contender.ts';
-import { type Connection, counterOf } from '../../../locks/protocol.ts';
+import type { Environment } from '../../../soak/locks/contender.ts';
+import type { LockLibrary } from '../../../soak/locks/library-contender.ts';
+import { type Connection, counterOf } from '../../../soak/locks/protocol.ts';
 
 /** The client's option `timeout`. */
 const RETRY_FOR_MS = 3000;

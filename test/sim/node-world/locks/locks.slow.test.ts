@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { registrationOf } from '../../../locks/protocol.ts';
+import { registrationOf } from '../../../soak/locks/protocol.ts';
 import { planNodes } from '../nemesis.ts';
 import type { NodeWorld } from '../world.ts';
 import { ClientProcess } from './client-process.ts';

@@ -3,16 +3,16 @@
  * while nodes crash, pause and are partitioned, wall clocks jump, and clients are paused, killed and cut off.
  *
  * After every applied entry, the world reads the newest store. It adds the state of each lock to the history,
- * so that `test/locks/checker.ts` knows the exact time of every grant and loss. It also checks that no lease
- * ends within its TTL of a renewal, and that no key or claim outlives its lease. When the faults have
+ * so that `test/soak/locks/checker.ts` knows the exact time of every grant and loss. It also checks that no
+ * lease ends within its TTL of a renewal, and that no key or claim outlives its lease. When the faults have
  * stopped, every client must get a lock, and all abandoned leases must end.
  */
 import { FORMAT_MAX } from '../../../../src/store/entry-format.ts';
-import { checkLocks, describeViolation, type LockCounts } from '../../../locks/checker.ts';
-import { Contender, type ContenderOptions } from '../../../locks/contender.ts';
-import { LibraryContender } from '../../../locks/library-contender.ts';
-import type { LockEvent } from '../../../locks/history.ts';
-import { counterOf, fieldOf, type LockSpec, registrationOf, stateOf } from '../../../locks/protocol.ts';
+import { checkLocks, describeViolation, type LockCounts } from '../../../soak/locks/checker.ts';
+import { Contender, type ContenderOptions } from '../../../soak/locks/contender.ts';
+import { LibraryContender } from '../../../soak/locks/library-contender.ts';
+import type { LockEvent } from '../../../soak/locks/history.ts';
+import { counterOf, fieldOf, type LockSpec, registrationOf, stateOf } from '../../../soak/locks/protocol.ts';
 import { check, Failure } from '../../failure.ts';
 import { Random } from '../../random.ts';
 import type { TraceRecord } from '../../trace.ts';

@@ -1,0 +1,49 @@
+/** The page of locks and leases, and how both appear in the key browser. */
+import { expect, test } from 'vitest';
+import { suiteCluster } from '../../support/resources.ts';
+import { click, confirm, expectAccessible, go, post, rowsOf, send, visit, waitForText } from './browser.ts';
+
+const cluster = suiteCluster(1);
+
+test("a lock shows its holder and queue, and revoking another user's lease passes it on", async () => {
+  const node = await cluster.leader();
+  await send(node, 'ACL', 'SETUSER', 'ann', 'on', '>pw', '~*', '+@all');
+  const asAnn = async (...args: unknown[]): Promise<number> =>
+    ((await (await post(node, '/v1/command', args, 'ann:pw')).json()) as { result: number }).result;
+  const grant = () => asAnn('KVORUM.LEASE', 'GRANT', 600_000);
+  const leases = [await grant(), await grant(), await grant()];
+  const [first, second, third] = leases;
+  const token = await asAnn('KVORUM.LOCK', '<i>billing', first, 'VALUE', '<b>a');
+  for (const lease of [third, second]) await asAnn('KVORUM.LOCK', '<i>billing', lease, 'QUEUE');
+  await asAnn('SET', 'registered', 'v', 'LEASE', first);
+  await asAnn('SET', 'plain', 'v');
+
+  const page = await visit(node, '#locks');
+  await expect
+    .poll(() => rowsOf(page, 'Locks'))
+    .toEqual([`<i>billing 1 of 1 held, 2 waiting ${first} token ${token} <b>a 1. ${third} 2. ${second}`]);
+  await expectAccessible(page);
+  await page
+    .getByRole('row', { name: `Revoke ${first}` })
+    .getByRole('link')
+    .first()
+    .click();
+  await waitForText(page, '2 matching keys');
+  await waitForText(page, 'by lease');
+  await click(page, 'Delete matching keys');
+  await waitForText(page, '1 key will be deleted');
+  await click(page, 'Cancel');
+  await go(page, '<i>billing');
+  await expect.poll(() => rowsOf(page, 'Queue')).toEqual([`1 ${third}`, `2 ${second}`]);
+  await go(page, 'registered');
+  await waitForText(page, 'with its lease');
+  await go(page.getByRole('region', { name: 'Open key' }), `${first}`);
+  await expect
+    .poll(() => rowsOf(page, 'Leases'))
+    .toEqual([expect.stringMatching(`^${first} ann .* of 10 min 1 1`)]);
+  await click(page, `Revoke ${first}`);
+  await confirm(page);
+  await waitForText(page, 'This lease has ended');
+  await waitForText(page, `${third} token`);
+  expect(await send(node, 'MGET', 'registered', 'plain')).toEqual([null, 'v']);
+});

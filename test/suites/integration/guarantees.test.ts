@@ -1,0 +1,186 @@
+/**
+ * Guarantees that go beyond a single connection to the leader: sessions, HTTP, and reads and writes on
+ * followers.
+ */
+import type { Redis } from 'ioredis';
+import { createCluster } from 'redis';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { send as sendHttp } from '../../support/http-client.ts';
+import { ioredisClusterOf, ioredisOf, suiteCluster } from '../../support/resources.ts';
+import { call, encode, lines } from '../../support/resp-client.ts';
+import { retryTransient, until } from '../../support/wait.ts';
+import type { NodeProcess } from '../../support/nodes/cluster.ts';
+import { exchange } from '../../support/tools.ts';
+
+async function postCommand(
+  node: NodeProcess,
+  body: unknown,
+  headers: Record<string, string> = {},
+): Promise<{ status: number; body: unknown; replayed: unknown }> {
+  const { status, json, headers: received } = await sendHttp(node, 'POST /v1/command', body, headers);
+  return { status, body: json, replayed: received['idempotency-replayed'] ?? null };
+}
+
+describe('three nodes', () => {
+  const cluster = suiteCluster(3);
+  let leader: NodeProcess;
+  let follower: NodeProcess;
+
+  beforeEach(async () => {
+    leader = await cluster.leader();
+    follower = await cluster.follower();
+  });
+
+  /** Returns a client that reads from the current follower and stays with that node. */
+  async function reading(): Promise<Redis> {
+    const client = ioredisOf(follower);
+    await client.readonly();
+    return client;
+  }
+
+  /** Returns the number of commands that the node's client port has processed so far. */
+  async function commandsOf(node: NodeProcess): Promise<number> {
+    return Number(/total_commands_processed:(\d+)/.exec(await call(node, 'INFO', 'stats'))![1]);
+  }
+
+  test('HTTP: every node runs commands with text and binary arguments, and returns results and errors', async () => {
+    for (const node of [leader, follower]) {
+      expect(await postCommand(node, ['SET', 'http', 'ä€'])).toMatchObject({
+        status: 200,
+        body: { result: 'OK' },
+      });
+      expect(await postCommand(node, ['GET', 'http'])).toMatchObject({ body: { result: 'ä€' } });
+      const bytes = Buffer.from([0, 255, 128]).toString('base64');
+      await postCommand(node, ['SET', 'bytes', { base64: bytes }]);
+      expect((await postCommand(node, ['GET', 'bytes'])).body).toEqual({ result: { base64: bytes } });
+      expect(await postCommand(node, ['INCR', 'http'])).toMatchObject({
+        status: 400,
+        body: { error: { code: 'ERR', message: 'value is not an integer or out of range' } },
+      });
+      expect((await postCommand(node, ['MGET', 'http', 'nothing'])).body).toEqual({ result: ['ä€', null] });
+      expect(await postCommand(node, ['CLIENT', 'ID'])).toMatchObject({ status: 400 });
+      expect(await postCommand(node, { not: 'an array' })).toMatchObject({ status: 400 });
+    }
+    const form = await fetch(`http://127.0.0.1:${leader.httpPort}/v1/command`, {
+      method: 'POST',
+      headers: { 'content-type': 'text/plain' },
+      body: '["SET","http","from a web page"]',
+    });
+    expect(form.status).toBe(415);
+  });
+
+  test('HTTP: a write with an idempotency key runs once, whichever node it is retried on', async () => {
+    const headers = { 'idempotency-key': 'order 4711' };
+    expect(await postCommand(leader, ['INCR', 'orders'], headers)).toMatchObject({
+      body: { result: 1 },
+      replayed: null,
+    });
+    for (const node of cluster.nodes) {
+      expect(await postCommand(node, ['INCR', 'orders'], headers)).toMatchObject({
+        status: 200,
+        body: { result: 1 },
+        replayed: 'true',
+      });
+    }
+    expect(await postCommand(follower, ['INCR', 'others'], headers)).toMatchObject({
+      status: 422,
+      body: { error: { code: 'KEYREUSED' } },
+    });
+    expect((await postCommand(leader, ['GET', 'orders'])).body).toEqual({ result: '1' });
+    expect((await postCommand(leader, ['GET', 'others'])).body).toEqual({ result: null });
+  });
+
+  test("READONLY: a follower reads the leader's latest write, and redirects writes", async () => {
+    const [writer, reader] = [ioredisClusterOf([leader]), await reading()];
+    for (let at = 0; at < 300; at += 1) {
+      await retryTransient(() => writer.set('fresh', at));
+      expect(await retryTransient(() => reader.get('fresh'))).toBe(String(at));
+    }
+    const follows = ioredisOf(await cluster.follower());
+    await expect(follows.get('fresh')).rejects.toThrow('MOVED');
+    await follows.readonly();
+    expect(await follows.get('fresh')).toBe('299');
+    await expect(follows.set('fresh', 'x')).rejects.toThrow('MOVED');
+    await follows.readwrite();
+    await expect(follows.get('fresh')).rejects.toThrow('MOVED');
+  });
+
+  test('READONLY: a follower runs a read-only transaction, but not one that contains a write', async () => {
+    const reply = '+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n$-1\r\n+OK\r\n';
+    const request = lines('READONLY', 'WATCH tx', 'MULTI', 'GET tx', 'EXEC', 'MULTI').map(encode).join('');
+    expect(await exchange(follower.port, request, reply.length)).toBe(reply);
+    const moved = `+OK\r\n+OK\r\n-MOVED 3300 127.0.0.1:${leader.port}\r\n-EXECABORT Transaction discarded because of previous errors.\r\n`;
+    const write = lines('READONLY', 'MULTI', 'SET tx 1', 'EXEC').map(encode).join('');
+    const got = await exchange(follower.port, write, moved.length);
+    expect(got.replace(/MOVED \d+/, 'MOVED 3300')).toBe(moved);
+  });
+
+  test('READONLY: a key seen as expired on the leader is gone on the follower, too', async () => {
+    const [writer, reader] = [ioredisClusterOf([leader]), await reading()];
+    for (let round = 0; round < 20; round += 1) {
+      await retryTransient(() => writer.set('brief', 'x', 'PX', 5));
+      while ((await retryTransient(() => writer.get('brief'))) !== null);
+      expect(await retryTransient(() => reader.get('brief'))).toBeNull();
+    }
+  });
+
+  test('ioredis reads its own writes from followers', async () => {
+    const client = ioredisClusterOf([leader], { scaleReads: 'slave' });
+    await retryTransient(() => client.set('scaled', 'first'));
+    const before = await Promise.all(cluster.nodes.map(commandsOf));
+    for (let at = 0; at < 200; at += 1) {
+      await retryTransient(() => client.set('scaled', at));
+      expect(await retryTransient(() => client.get('scaled'))).toBe(String(at));
+    }
+    const after = await Promise.all(cluster.nodes.map(commandsOf));
+    const taken = cluster.nodes.map((node, at) => ({ node, commands: after[at]! - before[at]! }));
+    const onFollowers = taken
+      .filter(({ node }) => node !== leader)
+      .reduce((sum, { commands }) => sum + commands, 0);
+    expect(onFollowers).toBeGreaterThanOrEqual(200);
+    expect(taken.find(({ node }) => node === leader)!.commands).toBeLessThan(300);
+  });
+
+  test('ioredis reads its own writes while the leader changes', async () => {
+    const client = ioredisClusterOf([leader], { scaleReads: 'slave' });
+    let rounds = 0;
+    const changed = new AbortController();
+    const running = (async () => {
+      for (; !changed.signal.aborted || rounds < 300; rounds += 1) {
+        await retryTransient(() => client.set('changing', rounds));
+        expect(await retryTransient(() => client.get('changing'))).toBe(String(rounds));
+      }
+    })();
+    await until('some rounds', () => rounds > 50);
+    // The leader is paused while another one is elected. It resumes still believing that it leads, with
+    // requests queued.
+    leader.process!.kill('SIGSTOP');
+    expect(await cluster.leader()).not.toBe(leader);
+    leader.process!.kill('SIGCONT');
+    changed.abort();
+    await running;
+  });
+
+  test('node-redis reads its own writes from followers', async () => {
+    const client = createCluster({
+      rootNodes: [{ url: `redis://127.0.0.1:${leader.port}` }],
+      useReplicas: true,
+    });
+    client.on('error', () => undefined);
+    await client.connect();
+    onTestFinished(() => client.destroy());
+    await retryTransient(() => client.set('replicas', 'first'));
+    const before = await Promise.all(cluster.nodes.map(commandsOf));
+    for (let at = 0; at < 200; at += 1) {
+      await retryTransient(() => client.set('replicas', String(at)));
+      expect(await retryTransient(() => client.get('replicas'))).toBe(String(at));
+    }
+    const after = await Promise.all(cluster.nodes.map(commandsOf));
+    const onFollowers = cluster.nodes.reduce(
+      (sum, node, at) => (node === leader ? sum : sum + after[at]! - before[at]!),
+      0,
+    );
+    // The client spreads its reads over all nodes, the leader included.
+    expect(onFollowers).toBeGreaterThanOrEqual(100);
+  });
+});

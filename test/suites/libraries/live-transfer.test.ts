@@ -1,0 +1,87 @@
+/** A BullMQ application moves from Redis to a cluster and back under load, by the steps of migrate.md. */
+import { readFileSync } from 'node:fs';
+import { Queue, Worker } from 'bullmq';
+import { Redis } from 'ioredis';
+import { expect, onTestFinished, test } from 'vitest';
+import { type Program, startKvorum } from '../../support/processes.ts';
+import { startRedis } from '../../support/redis-process.ts';
+import { disconnectAfterTest, startCluster, stopAfterTest } from '../../support/resources.ts';
+import { until } from '../../support/wait.ts';
+
+const PAGE = readFileSync(new URL('../../../docs/operations/migrate.md', import.meta.url), 'utf8');
+const STEPS = Array.from(PAGE.matchAll(/^\$ kvorum (.*)$/gm), ([, line]) => line!);
+const JOBS_PER_PHASE = 300;
+
+test('BullMQ moves to the cluster and back, and completes every accepted job', async () => {
+  const redis = await startRedis();
+  const leader = await (await startCluster(3, ['--cluster-enabled', 'no'])).leader();
+  const [accepted, completed] = [new Set<number>(), new Set<number>()];
+  const end = new AbortController();
+  let next = 0;
+
+  /** Starts a producer and a worker. Returns a function that stops them abruptly, as a restart does. */
+  function startApplication(port: number): () => void {
+    const client = (): Redis =>
+      disconnectAfterTest(new Redis(port, '127.0.0.1', { maxRetriesPerRequest: null }));
+    const [producer, consumer] = [client(), client()];
+    const queue = new Queue('mail', { connection: producer }).on('error', () => {});
+    const options = {
+      connection: consumer,
+      concurrency: 4,
+      lockDuration: 2000,
+      stalledInterval: 500,
+      maxStalledCount: 10,
+    };
+    const worker = new Worker<number>('mail', async ({ data }) => void completed.add(data), options);
+    worker.on('error', () => {});
+    void (async () => {
+      while (!end.signal.aborted) {
+        const job = next++;
+        await queue.add('send', job, { delay: job % 5 === 0 ? 3000 : 0, removeOnComplete: true });
+        accepted.add(job);
+        await new Promise((resolve) => setTimeout(resolve, 2));
+      }
+    })().catch(() => {});
+    const stop = (): void => {
+      void worker.close(true).catch(() => {});
+      for (const each of [producer, consumer]) each.disconnect();
+    };
+    onTestFinished(stop);
+    return stop;
+  }
+
+  const steps = [...STEPS];
+  function step(expected: string): Program {
+    const line = steps.shift() ?? '';
+    expect(line.replace(/ redis:\S+| --url \S+/g, '')).toBe(expected);
+    const local = line
+      .replace('redis://10.0.0.9:6379', redis.url)
+      .replace('10.0.0.1:6380', `127.0.0.1:${leader.port}`);
+    return stopAfterTest(startKvorum(local.split(' ')));
+  }
+  async function complete(expected: string): Promise<void> {
+    expect(await step(expected).ended).toMatchObject({ code: 0 });
+  }
+  async function follow(expected: string): Promise<void> {
+    const [copier, count] = [step(expected), accepted.size];
+    await until('the copy', () => copier.err.includes('following') || copier.child.exitCode !== null);
+    expect(copier.child.exitCode, copier.err).toBeNull();
+    await until('more jobs', () => accepted.size > count + JOBS_PER_PHASE);
+  }
+
+  let stop = startApplication(redis.port);
+  await complete('import --check');
+  await follow('import --follow');
+  await complete('compare');
+  await complete('import --cutover');
+  stop();
+  stop = startApplication(leader.port);
+  await follow('export --follow');
+  await complete('export --cutover');
+  stop();
+  startApplication(redis.port);
+  const count = accepted.size;
+  await until('jobs at Redis', () => accepted.size > count + JOBS_PER_PHASE);
+  end.abort();
+  await until('all jobs', () => [...accepted].every((job) => completed.has(job)));
+});

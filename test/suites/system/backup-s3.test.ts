@@ -1,0 +1,110 @@
+/** Backups in S3, against `rclone serve s3` on loopback, which checks signatures. */
+import { spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { load, withTarget } from '../../../src/backup/load.ts';
+import { PART_BYTES } from '../../../src/backup/s3/s3-target.ts';
+import { present } from '../../support/tools.ts';
+import { freePort } from '../../support/ports.ts';
+import { kvorum, Program } from '../../support/processes.ts';
+import { folder, ioredisOf, stopAfterTest } from '../../support/resources.ts';
+import { retryTransient, until } from '../../support/wait.ts';
+import { archived, restored, started } from '../../support/backups.ts';
+
+vi.setConfig({ testTimeout: 300_000 });
+
+const found = String(spawnSync('rclone', ['serve', 's3', '--help']).stdout).includes('--auth-key');
+
+/**
+ * Prepares an S3 server with the bucket `bucket`, and points the AWS environment variables at it. `start`
+ * resolves to the running server.
+ */
+async function s3(): Promise<{ bucket: string; start: () => Promise<Program> }> {
+  const root = folder();
+  mkdirSync(join(root, 'bucket'));
+  const url = `http://127.0.0.1:${await freePort()}`;
+  const variables = {
+    AWS_ENDPOINT_URL_S3: url,
+    AWS_ACCESS_KEY_ID: 'key',
+    AWS_SECRET_ACCESS_KEY: 'secret',
+    AWS_SESSION_TOKEN: '',
+    AWS_REGION: 'us-east-1',
+  };
+  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const start = async (): Promise<Program> => {
+    const flags = ['--addr', new URL(url).host, '--auth-key', 'key,secret', '--config', ''];
+    const server = stopAfterTest(new Program('rclone', ['serve', 's3', root, ...flags]));
+    await until('the S3 server', async () => (await fetch(url).catch(() => null)) !== null);
+    return server;
+  };
+  return { bucket: join(root, 'bucket'), start };
+}
+
+async function* breaking(first: Buffer): AsyncGenerator<Buffer> {
+  yield first;
+  throw new Error('broken');
+}
+
+describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
+  test('uploads large files in parts, paginates long listings, and reports invalid settings', async () => {
+    const { bucket, start } = await s3();
+    mkdirSync(join(bucket, 'many'));
+    for (let at = 0; at < 1100; at++) writeFileSync(join(bucket, 'many', `${at}`), '');
+    await start();
+    await withTarget('s3://bucket', process.env, async (target) => {
+      expect(new Set(await target.list('many/')).size).toBe(1100);
+      const content = randomBytes(2 * PART_BYTES + 5);
+      await target.write('large', [content]);
+      expect(
+        Buffer.concat(await Readable.from((await target.read('large'))!).toArray()).equals(content),
+      ).toBe(true);
+      await target.remove('large');
+      await expect(target.write('large', breaking(content))).rejects.toThrow('broken');
+      expect(await target.read('large')).toBeNull();
+    });
+    await expect(
+      load('s3://bucket', null, { ...process.env, AWS_SECRET_ACCESS_KEY: 'wrong' }),
+    ).rejects.toThrow('SignatureDoesNotMatch');
+    await expect(load('s3://other', null, process.env)).rejects.toThrow('NoSuchBucket');
+  });
+
+  test('a node keeps serving during an S3 outage, raises an alarm, and leaves no gap in the archive even if it restarts', async () => {
+    const { start } = await s3();
+    const server = await start();
+    const target = 's3://bucket/shop one/ä';
+    const cluster = await started(1, [
+      '--backup-to',
+      target,
+      '--backup-log-every',
+      '1s',
+      '--snapshot-bytes',
+      '4mb',
+    ]);
+    const node = await archived(cluster);
+    const failing = async (): Promise<boolean | undefined> =>
+      (await cluster.status(node))?.alarms?.some(({ name }) => name === 'backup-failing');
+    await server.stop();
+    await until('the alarm', async () => (await failing()) === true);
+    const client = ioredisOf(node);
+    // Write more than one log segment, so that compaction would normally remove one.
+    for (let at = 0; at < 30; at++) await client.set('filler', Buffer.alloc(1_000_000));
+    await client.set('key', 'in the outage');
+    await cluster.restart(node);
+    await start();
+    await archived(cluster);
+    await until('the alarm to clear', async () => (await failing()) === false);
+    await client.append('key', ', and at the end');
+    expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
+
+    const listing = await kvorum('backup', 'list', target);
+    const backups = listing.match(/\S+\.backup/g)!;
+    expect(backups).toHaveLength(1);
+    expect((await load(listing.split('\n')[0] + backups[0], null, process.env)).store.size).toBe(0);
+    const next = await restored(target);
+    expect(await retryTransient(() => ioredisOf(next.node).get('key'))).toBe('in the outage, and at the end');
+  });
+});

@@ -1,0 +1,57 @@
+/** Blocked clients on followers that forward everything to the leader. */
+import { expect, test } from 'vitest';
+import type { NodeProcess } from '../../support/nodes/cluster.ts';
+import { connectTo, suiteCluster } from '../../support/resources.ts';
+import { call, type WireReply } from '../../support/resp-client.ts';
+import { until } from '../../support/wait.ts';
+
+const cluster = suiteCluster(3, ['--proxy']);
+
+function run(node: NodeProcess, line: string): Promise<WireReply> {
+  return call(node, ...line.split(' '));
+}
+
+/** Blocks a client on the node. Returns its reply, or the text of an error. */
+async function waiting(node: NodeProcess, line: string): Promise<{ readonly reply: Promise<WireReply> }> {
+  const before = await blockedClients(node);
+  const reply = (await connectTo(node)).call(...line.split(' '));
+  await until('the client to block', async () => (await blockedClients(node)) === before + 1);
+  return { reply };
+}
+
+async function blockedClients(node: NodeProcess): Promise<number> {
+  return Number(/blocked_clients:(\d+)/.exec((await run(node, 'INFO clients')) as string)?.[1]);
+}
+
+test('each blocked client is served exactly once, whichever nodes the clients and the pushes use', async () => {
+  const asking = [];
+  for (let round = 0; round < 3; round += 1)
+    for (const node of cluster.nodes) asking.push(await waiting(node, `BLPOP a${round} b 0`));
+  await run(cluster.nodes[0]!, 'RPUSH b 1 2 3 4');
+  await run(cluster.nodes[1]!, 'RPUSH b 5 6 7 8 9');
+  const served = await Promise.all(asking.map(({ reply }) => reply));
+  const elements = served.map((reply) => (reply as readonly string[])[1]);
+  expect(new Set(elements)).toEqual(new Set('123456789'));
+  expect(await run(cluster.nodes[2]!, 'EXISTS b')).toBe(0);
+});
+
+test('blocked stream readers are served on every node, and timeouts expire', async () => {
+  const asking = [];
+  for (const node of cluster.nodes) asking.push(await waiting(node, 'XREAD BLOCK 0 STREAMS s $'));
+  await run(cluster.nodes[1]!, 'XADD s 1-1 f v');
+  const news = [['s', [['1-1', ['f', 'v']]]]];
+  expect(await Promise.all(asking.map(({ reply }) => reply))).toEqual([news, news, news]);
+  for (const node of cluster.nodes) expect(await run(node, 'BLPOP nothing 0.05')).toBeNull();
+});
+
+test('clients blocked on followers stay blocked when the leader changes', async () => {
+  const leader = await cluster.leader();
+  const others = cluster.nodes.filter((node) => node !== leader);
+  const asking = [];
+  for (const node of others) asking.push(await waiting(node, 'BLPOP k 0'));
+  await cluster.kill(leader, 'SIGTERM');
+  await cluster.leader();
+  await run(others[0]!, 'RPUSH k v v');
+  for (const { reply } of asking) expect(await reply).toEqual(['k', 'v']);
+  await cluster.launch(leader);
+});

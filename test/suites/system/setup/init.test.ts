@@ -1,0 +1,151 @@
+/** The files that `kvorum init` writes, and the input that it rejects. */
+import { X509Certificate } from 'node:crypto';
+import {
+  appendFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { hasTool } from '../../../support/tools.ts';
+import { kvorum, run, startKvorum } from '../../../support/processes.ts';
+import { emptyCluster, folder } from '../../../support/resources.ts';
+
+function filesIn(dir: string): Record<string, string> {
+  const names = readdirSync(dir, { recursive: true, encoding: 'utf8' }).sort();
+  const files = names.filter((name) => statSync(join(dir, name)).isFile());
+  return Object.fromEntries(files.map((name) => [name, readFileSync(join(dir, name), 'utf8')]));
+}
+
+function newDirectory() {
+  const dir = join(folder(), "Ann's cluster");
+  const init = (line: string) => kvorum('init', '--dir', dir, ...line.split(' '));
+  const changedBy = async (line: string): Promise<string[]> => {
+    const before = filesIn(dir);
+    await init(line);
+    const after = filesIn(dir);
+    return Object.keys(before).filter((name) => before[name] !== after[name]);
+  };
+  return { dir, init, changedBy };
+}
+
+describe.runIf(hasTool('openssl'))('kvorum init', () => {
+  test('writes private and valid files for host names, IPv4 and IPv6', async () => {
+    const { dir, init } = newDirectory();
+    await init('LocalHost 127.0.0.2 [::1] --port 7000');
+    for (const name of ['', ...Object.keys(filesIn(dir))])
+      expect(statSync(join(dir, name)).mode & 0o077, name).toBe(0);
+    for (const node of ['n1', 'n2', 'n3']) {
+      const file = join(dir, node, 'kvorum.conf');
+      writeFileSync(file, readFileSync(file, 'utf8').replace('/etc/kvorum/', ''));
+      const checked = await startKvorum(['serve', file, '--check'], { cwd: join(dir, node) }).ended;
+      expect(checked).toMatchObject({ code: 0, err: '' });
+      await run('openssl', ['verify', '-x509_strict', '-CAfile', 'ca.crt', 'node.crt'], {
+        cwd: join(dir, node),
+      });
+    }
+    if (hasTool('haproxy')) await run('haproxy', ['-c', '-f', join(dir, 'operator/haproxy.cfg')]);
+    expect(await run('sh', ['-c', '. operator/env; echo "$KVORUM_URL $REDISCLI_AUTH"'], { cwd: dir })).toBe(
+      `https://localhost:8000,https://127.0.0.2:8000,https://[::1]:8000 ${filesIn(dir)['operator/password']}`,
+    );
+  });
+
+  test('does not renew certificates whose CA is about to expire', async () => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    const [cert, key] = [join(dir, 'operator/ca.crt'), join(dir, 'operator/ca.key')];
+    await run('openssl', ['req', '-x509', '-key', key, '-subj', '/CN=old', '-days', '5', '-out', cert]);
+    await expect(init('--renew')).rejects.toThrow(/ca.crt is valid only until/);
+  });
+
+  test('writes settings that can be checked before they are installed', async () => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    const file = join(dir, 'n1/kvorum.conf');
+    appendFileSync(file, 'memory 256mb\nmaxmemory 4gb\nuser default on >another ~* +@all\n');
+    expect(await kvorum('serve', file, '--check')).toMatch(
+      /maxmemory is more than.*passwords of default.*is valid/s,
+    );
+  });
+
+  test.each([
+    ['/mnt/backups/', ['ProtectSystem=full'], 'yes'],
+    ['s3://bucket/shop', ['ProtectSystem=strict'], 'no'],
+  ])('adapts the unit and the settings to backups in %s', async (location, writable, marker) => {
+    const { dir, init } = newDirectory();
+    await init(`127.0.0.1 --backup-to ${location}`);
+    expect(filesIn(dir)['n1/kvorum.service']!.match(/^(?:ReadWritePaths|ProtectSystem).*/gm)).toEqual(
+      writable,
+    );
+    expect(filesIn(dir)['n1/kvorum.conf']).toContain(`require-backup-marker ${marker}`);
+  });
+
+  test('keeps secrets, keys and edited settings when it adds a node or renews certificates', async () => {
+    const { dir, init, changedBy } = newDirectory();
+    await init('127.0.0.1');
+    await expect(init('127.0.0.2')).rejects.toThrow('is not empty; use --add or --renew');
+    appendFileSync(join(dir, 'n1/kvorum.conf'), 'heartbeat 300\n');
+    expect(await changedBy('--add 127.0.0.2')).toEqual([
+      'n1/node.conf',
+      'operator/cluster.json',
+      'operator/env',
+      'operator/haproxy.cfg',
+    ]);
+    expect(filesIn(dir)['n2/kvorum.conf']).toContain('heartbeat 300');
+
+    await init('--renew --tls-name kv.test');
+    expect(await changedBy('--renew')).toEqual(['n1/node.crt', 'n2/node.crt']);
+    expect(new X509Certificate(filesIn(dir)['n2/node.crt']!).checkHost('kv.test')).toBe('kv.test');
+
+    rmSync(join(dir, 'operator/ca.key'));
+    await expect(init('--renew')).rejects.toThrow('ca.key is missing');
+  });
+
+  test.each([
+    ['--json', 'specify the address of each machine'],
+    ['127.0.0.1:6380', 'without a port'],
+    ['127.0.1', 'not the address of one machine'],
+    ['0.0.0.0', 'not the address of one machine'],
+    ['a,b', 'not the address of one machine'],
+    ['a A', 'already the address of n1'],
+    ['a --port 80', '--port: "80"'],
+    ['a --backup-to backups', 'not an absolute path'],
+    ['a --backup-to /mnt/50%', 'special characters'],
+    ['a --backup-to /home/ann', 'is in /home'],
+    ['--add a', 'cluster.json is missing'],
+    ['--renew a', 'leave out the addresses'],
+  ])('rejects %s, and writes nothing', async (line, message) => {
+    const { dir, init } = newDirectory();
+    await expect(init(line)).rejects.toThrow(message);
+    expect(readdirSync(join(dir, '..'))).toEqual([]);
+  });
+
+  test('says that it needs openssl, and writes nothing without it', async () => {
+    const cwd = folder();
+    const { code, err } = await startKvorum(['init', '127.0.0.1'], { cwd, env: { PATH: cwd } }).ended;
+    expect([code, err]).toEqual([1, expect.stringContaining('install the package openssl')]);
+    expect(readdirSync(cwd)).toEqual([]);
+  });
+});
+
+test('a single node uses its bootstrap marker once, and does not start after losing its disk', async () => {
+  const cluster = emptyCluster(['--require-bootstrap-marker']);
+  const node = await cluster.add('n1');
+  mkdirSync(node.directory, { recursive: true });
+  writeFileSync(join(node.directory, 'new-cluster'), '');
+  await cluster.launch(node);
+  await cluster.leader();
+  expect(readdirSync(node.directory)).not.toContain('new-cluster');
+  await cluster.kill(node);
+  await cluster.launch(node);
+  await cluster.kill(node);
+
+  rmSync(node.directory, { recursive: true });
+  cluster.spawn(node);
+  expect(await cluster.ended(node)).toBe(1);
+  await expect.poll(() => readFileSync(node.logFile, 'utf8')).toContain('may not bootstrap a cluster');
+});

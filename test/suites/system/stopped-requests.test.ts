@@ -1,0 +1,103 @@
+/** What an operator sees of a request that is stopped at a step limit, whichever route it came on. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { connectTo } from '../../support/resources.ts';
+import { lines, type ReplyError, type RespClient } from '../../support/resp-client.ts';
+import { type Cluster, type NodeProcess, request, scrape } from '../../support/nodes/cluster.ts';
+import { Sharded } from '../../support/nodes/sharded.ts';
+
+/** `{a}` is in a slot of `s2`, and `{b}` in a slot of `main`. */
+const LIST = '{a}list';
+const SCANS = lines('MULTI', ...Array<string>(300).fill(`LREM ${LIST} 1 none`), 'EXEC');
+const LOOP = 'while true do end';
+
+let sharded: Sharded;
+let shard: Cluster;
+let leader: NodeProcess;
+
+beforeAll(async () => {
+  sharded = await Sharded.start(2, 2, ['--proxy']);
+  await sharded.move('8192-16383', 's2');
+  shard = sharded.shards.get('s2')!;
+  leader = await shard.leader();
+  for (const name of ['main', 's2']) {
+    const settings = ['CONFIG', 'SET', 'request-step-limit', '1000000', 'script-step-limit', '1000000'];
+    await request(await sharded.leader(name), 'POST /v1/command', settings);
+  }
+  for (let part = 0; part < 50; part++)
+    await request(leader, 'POST /v1/command', ['RPUSH', LIST, ...Array<string>(1000).fill('element')]);
+});
+afterAll(() => sharded.stop());
+
+/** Repeats `send` until the log shows it, because at most one stopped request is logged in a second. */
+async function expectReport(send: () => Promise<unknown>, command: string, name: string): Promise<void> {
+  const stopped = async () => (await scrape(leader))['stopped_requests_total']!;
+  const [before, logStart] = [await stopped(), shard.logOf(leader).length];
+  expect(await send()).toMatch(/stopped after 1000000 steps.*-step-limit/);
+  expect(await stopped()).toBe(before + 1);
+
+  const slowLog = await (await connectTo(leader)).call<unknown[][]>('SLOWLOG', 'GET', '1');
+  const [, , , args, address, loggedName] = slowLog[0]!;
+  expect((args as string[]).join(' ').toUpperCase()).toContain(command);
+  expect([address, loggedName]).toEqual([expect.stringMatching(/^127\.0\.0\.1:\d+$/), name]);
+
+  const logged = async () => {
+    await send();
+    return shard.logOf(leader).slice(logStart);
+  };
+  await expect.poll(logged, { timeout: 10_000 }).toContain(`${command} was stopped after`);
+  const timeline = await (await request(leader, 'POST /v1/console/timeline', {})).json();
+  const { items } = timeline as { items: { kind: string; at: number; details: string }[] };
+  const latest = items.filter(({ kind }) => kind === 'stall').sort((a, b) => b.at - a.at)[0];
+  expect(latest?.details).toContain(`address=${String(address)}`.replace(/\d+$/, ''));
+  expect(latest?.details).toContain(`${name === '' ? '' : `name=${name} `}user=default`);
+}
+
+async function named(node: NodeProcess): Promise<RespClient> {
+  const client = await connectTo(node);
+  await client.call('CLIENT', 'SETNAME', 'reports');
+  return client;
+}
+
+const lastError = async (client: RespClient, requests: readonly (readonly string[])[]) =>
+  ((await client.send(requests)).at(-1) as ReplyError).text;
+
+const ROUTES: Record<string, () => Promise<NodeProcess>> = {
+  'the leader': () => shard.leader(),
+  'a follower': () => shard.follower(),
+  'another shard': () => sharded.leader('main'),
+};
+
+test.each(Object.entries(ROUTES))(
+  'a stopped transaction is reported with its client at %s',
+  async (_, node) => {
+    const client = await named(await node());
+    await expectReport(() => lastError(client, SCANS), 'EXEC (300 LREM)', 'reports');
+  },
+);
+
+test('a stopped transaction across shards is reported with its client', async () => {
+  const client = await named(await sharded.leader('main'));
+  const requests = SCANS.toSpliced(1, 0, ['SET', '{b}key', '1']);
+  await expectReport(() => lastError(client, requests), 'EXEC (300 LREM, 1 KVORUM.PREPARE)', 'reports');
+  expect(await client.call('GET', '{b}key')).toBeNull();
+});
+
+test.each([
+  ['EVAL', ['EVAL', LOOP, '1', LIST]],
+  ['EVAL_RO', ['EVAL_RO', LOOP, '1', LIST]],
+  ['SORT_RO', ['SORT_RO', LIST, 'ALPHA']],
+])('a stopped %s is reported', async (command, args) => {
+  const client = await named(await shard.follower());
+  await expectReport(() => lastError(client, [args]), command, 'reports');
+});
+
+test('a stopped request over HTTP is reported with its address', async () => {
+  const proxy = await sharded.leader('main');
+  const send = async () => (await request(proxy, 'POST /v1/command', ['SORT_RO', LIST, 'ALPHA'])).text();
+  await expectReport(send, 'SORT_RO', '');
+});
+
+test('a stopped read of a key over HTTP is reported with its user', async () => {
+  const send = async () => (await request(leader, `GET /v1/kv/${encodeURIComponent(LIST)}`)).text();
+  await expectReport(send, 'LRANGE', '');
+});

@@ -1,0 +1,14 @@
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+
+const page = new URL('../../../docs/internals/tour.md', import.meta.url);
+
+test('each function named in docs/internals/tour.md exists in the file given for it', () => {
+  const links = [...readFileSync(page, 'utf8').matchAll(/\[`([^`]+)`\]\s*\((\.\.\/\.\.\/src\/[^)]+)\)/g)];
+  expect(links.length).toBeGreaterThan(25);
+  const missing = links.filter(([, name = '', path = '']) => {
+    const source = readFileSync(new URL(path, page), 'utf8');
+    return !name.split('.').every((part) => new RegExp(`(^|[^\\w])${part}\\b`).test(source));
+  });
+  expect(missing.map(([, name]) => name)).toEqual([]);
+});

@@ -1,0 +1,48 @@
+/** The clients of two releases work with the nodes of both, at every stage of an upgrade. */
+import { expect, onTestFinished, test } from 'vitest';
+import * as current from '../../../src/client/index.ts';
+import { urlOf } from '../../support/nodes/cluster.ts';
+import { MAIN } from '../../support/build.ts';
+import { startCluster } from '../../support/resources.ts';
+import { PreviousRelease } from '../../support/release.ts';
+import { finalize, restart } from '../../soak/upgrade/run.ts';
+
+test('connect() of 0.6.0 and of this release write through old, mixed and finalized clusters', async () => {
+  const before = await PreviousRelease.checkOut('0.6.0');
+  onTestFinished(() => before.remove());
+  const previous = await before.load<typeof current>('client/index.ts');
+  const cluster = await startCluster(3, ['--heartbeat', '500'], before.main);
+  const nodes = [...(await cluster.followers()), await cluster.leader()];
+  let count = 0;
+  const writeAtEachNode = async (): Promise<void> => {
+    for (const url of nodes.map(urlOf))
+      for (const { connect } of [previous, current]) {
+        await using kv = await connect(url, { timeout: 30_000 });
+        expect(await kv.counter('count').add(1)).toBe(++count);
+        await kv.lock('lock', () => kv.transaction(async (tx) => tx.set('copy', String(count))));
+        expect(await kv.get('copy')).toBe(String(count));
+      }
+  };
+  const sendAncient = (url: string, key: string): Promise<Response> =>
+    fetch(`${url}/v1/command`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', 'idempotency-key': key, 'idempotency-since': '1' },
+      body: '["INCR", "ancient"]',
+    });
+
+  await writeAtEachNode();
+  for (const node of nodes) {
+    await restart(cluster, node, MAIN);
+    await cluster.connected();
+    await writeAtEachNode();
+    expect(await (await sendAncient(urlOf(node), 'stored')).json()).toEqual({ result: 1 });
+  }
+  await finalize(cluster);
+  await writeAtEachNode();
+  for (const url of nodes.map(urlOf)) {
+    expect(await (await sendAncient(url, 'stored')).json()).toEqual({ result: 1 });
+    const rejected = await sendAncient(url, 'unknown');
+    const message = expect.stringContaining(`again with ${rejected.headers.get('kvorum-time')}`);
+    expect([rejected.status, await rejected.json()]).toEqual([409, { error: { code: 'HORIZON', message } }]);
+  }
+});

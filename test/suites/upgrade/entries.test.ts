@@ -1,0 +1,281 @@
+/**
+ * Until an upgrade is finalized, nodes of both releases run the same entries and read each other's snapshots.
+ * Both stores run in this process.
+ */
+import { beforeAll, expect, test } from 'vitest';
+import * as library from '../../../src/embedded/index.ts';
+import { allowanceFor } from '../../../src/store/budget.ts';
+import { type Call, type DataCommand, isKnownAt } from '../../../src/store/command.ts';
+import { BatchEncoder } from '../../../src/store/encoding/batch.ts';
+import { loggedCommand, optionTooNew } from '../../../src/store/encoding/logged.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from '../../../src/store/entry-format.ts';
+import type { Once } from '../../../src/store/replicated/exactly-once.ts';
+import { settings } from '../../../src/store/replicated/settings.ts';
+import { StateMachine } from '../../../src/store/state-machine.ts';
+import * as table from '../../../src/store/table.ts';
+import { snapshotOf } from '../../../src/store/testing/harness.ts';
+import { commandOf, type Group, Source } from '../../differential/group.ts';
+import { commandsFor } from '../../differential/newer-recordings.ts';
+import { NEWER } from '../../differential/newer.ts';
+import { replicatedGroups } from '../../soak/replicas/commands.ts';
+import { callOfSample, filled, SAMPLES } from '../../support/steps/samples.ts';
+import { folder } from '../../support/resources.ts';
+import { PreviousRelease, RELEASES } from '../../support/release.ts';
+
+const SEEDS = 25;
+const ENTRIES = 60;
+const SNAPSHOT_AT = 30;
+const WITH_BUDGETS = RELEASES.filter(({ format }) => format >= FORMAT_OF.budgets);
+const START = 1_700_000_000_000;
+
+/** Stores the reply to a command, and a memory address. */
+const SEEN = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV)), tostring({})))";
+/** Also stores the steps that the script has been charged. */
+const TIMED = SEEN.replace('tostring', 'os.clock(), tostring');
+
+const groups = await replicatedGroups();
+const loaded = new Map<string, { release: PreviousRelease; Store: typeof StateMachine }>();
+const releaseOf = (version: string): PreviousRelease => loaded.get(version)!.release;
+
+for (const { version } of RELEASES)
+  beforeAll(async () => {
+    const release = await PreviousRelease.checkOut(version);
+    const module = await release.load<Record<string, typeof StateMachine>>('store/state-machine.ts');
+    loaded.set(version, { release, Store: module['StateMachine'] ?? module['Store']! });
+    return () => release.remove();
+  });
+
+/** A store of a release and one of this build, which get entries in that release's format. */
+class Pair {
+  readonly encoder = new BatchEncoder();
+  old: StateMachine;
+  now: StateMachine;
+  time = START;
+  readonly #Old: typeof StateMachine;
+
+  constructor(version: string, snapshot?: readonly Uint8Array[]) {
+    this.#Old = loaded.get(version)!.Store;
+    this.encoder.format = releaseOf(version).format;
+    [this.old, this.now] = [storeOf(this.#Old, snapshot), storeOf(StateMachine, snapshot)];
+  }
+
+  /** Applies the content of the encoder and these commands as one entry. */
+  apply(...commands: readonly (readonly string[])[]): void {
+    const { encoder, old, now } = this;
+    for (const args of commands) encoder.addCommand(args);
+    const [index, payload] = [now.appliedIndex + 1, encoder.finish(++this.time)];
+    for (const store of [old, now]) store.applyBatch(index, payload);
+    expect(now.peek('seen'), commands.join(' ').slice(0, 500)).toBe(old.peek('seen'));
+  }
+
+  /** Replaces each store with one restored from the other's snapshot. */
+  exchangeSnapshots(): void {
+    [this.old, this.now] = [
+      storeOf(this.#Old, snapshotOf(this.now)),
+      storeOf(StateMachine, snapshotOf(this.old)),
+    ];
+  }
+
+  expectSameDigest(message?: string): void {
+    expect(this.now.digest(), message).toBe(this.old.digest());
+  }
+}
+
+function storeOf(Store: typeof StateMachine, snapshot?: readonly Uint8Array[]): StateMachine {
+  const store = new Store();
+  if (snapshot === undefined) return store;
+  const decoder = store.beginRestore();
+  for (const block of snapshot) decoder.push(block);
+  decoder.finish();
+  return store;
+}
+
+function commandsOf({ dataCommands, dataSubcommands }: typeof table): Map<string, DataCommand> {
+  return new Map([...dataCommands, ...dataSubcommands]);
+}
+
+test('commands of release 0.1.0 keep their metadata, and new commands declare a minimum cluster version', async () => {
+  const old = commandsOf(await releaseOf('0.1.0').load<typeof table>('store/table.ts'));
+  const now = commandsOf(table);
+  const facts = ({ write, arity, keys, flags, categories }: DataCommand): unknown => ({
+    write,
+    arity,
+    keys,
+    flags,
+    categories,
+  });
+  for (const [name, command] of old) {
+    const same = now.get(name);
+    expect(same && facts({ ...same, ...same.beforeFormat8, ...same.beforeFormat6 }), name).toEqual(
+      facts(command),
+    );
+  }
+  const untold = [...now.values()].filter(
+    ({ name, clusterVersion = 0 }) => !old.has(name) && clusterVersion <= FORMAT_OF_ALL,
+  );
+  expect(untold.map(({ name }) => name)).toEqual([]);
+});
+
+/**
+ * CONFIG SET of a new setting would change only some members, so new settings must wait for a newer cluster
+ * version.
+ */
+test('a cluster of version 3 accepts the settings of release 0.1.0', async () => {
+  const old = await releaseOf('0.1.0').load<{ settings: typeof settings }>('store/replicated/settings.ts');
+  const isAccepted = (name: string): boolean => {
+    const args = ['config', 'set', name, 'K'];
+    return optionTooNew({ command: loggedCommand(args, false)!, args }, FORMAT_OF_ALL) === null;
+  };
+  expect([...settings.keys()].filter(isAccepted)).toEqual([...old.settings.keys()]);
+});
+
+/**
+ * Returns an entry with random writes, as a leader of this release makes it before the upgrade is finalized.
+ */
+function writeEntry(encoder: BatchEncoder, source: Source, chosen: readonly Group[]): string[][] {
+  const asked: string[][] = [];
+  for (let left = 1 + source.below(4); left > 0; left -= 1) {
+    const calls: Call[] = [];
+    for (let size = source.chance(0.2) ? 4 : 1; size > 0; size -= 1) {
+      const args = commandOf(source.pick(chosen), source);
+      const command = loggedCommand(args, false);
+      if (command !== undefined && isKnownAt(command, FORMAT_OF_ALL)) calls.push({ command, args });
+    }
+    const [first] = calls;
+    if (first === undefined) continue;
+    asked.push(...calls.map(({ args }) => [...args]));
+    const once = source.chance(0.2) ? nameOf(source) : null;
+    if (calls.length === 1) encoder.addCommand(first.args, once);
+    else encoder.addTransaction(calls, [], once);
+  }
+  return asked;
+}
+
+/** Returns a random idempotency key or session sequence number. The first entry opens session 1. */
+function nameOf(source: Source): Once {
+  if (source.chance(0.3)) return { kind: 'key', key: source.member(), fingerprint: source.member() };
+  return { kind: 'session', session: 1, sequence: 1 + source.below(20) };
+}
+
+test('random writes lead to the same state as in release 0.1.0, and snapshots are interchangeable', () => {
+  for (let seed = 1; seed <= SEEDS; seed += 1) {
+    const source = new Source(seed);
+    const chosen = [source.pick(groups), source.pick(groups)];
+    const pair = new Pair('0.1.0');
+    pair.apply(['KVORUM.SESSION', 'OPEN']);
+    for (let index = 2; index <= ENTRIES; index += 1) {
+      const asked = writeEntry(pair.encoder, source, chosen);
+      pair.time += source.below(60);
+      pair.apply();
+      if (index === SNAPSHOT_AT) pair.exchangeSnapshots();
+      pair.expectSameDigest(`seed ${seed}, entry ${index}: ${JSON.stringify(asked)}`);
+    }
+  }
+});
+
+test.each([...NEWER.redis, ...NEWER.redis88, ...NEWER.valkey])(
+  'scripts get the same replies to the newer $name commands as in release 0.1.0',
+  (group) => {
+    const script = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV))))";
+    const pair = new Pair('0.1.0');
+    for (const args of commandsFor(group, 1)) pair.apply(['EVAL', script, '0', ...args]);
+    expect(pair.old.peek('seen')).toBeDefined();
+  },
+);
+
+test.each(RELEASES.slice(1))(
+  'random commands have the same effects and prices as in release $version, and snapshots are interchangeable',
+  ({ version, format }) => {
+    const hasBudgets = format >= FORMAT_OF.budgets;
+    for (const [seed, group] of groups.entries()) {
+      const source = new Source(seed);
+      const pair = new Pair(version);
+      for (let left = 225; left > 0; left--) {
+        const args = commandOf(group, source);
+        if (args.some((arg) => /^#?\d{7,10}$/.test(arg))) continue;
+        const command = loggedCommand(args, false);
+        const isAlone = command !== undefined && isKnownAt(command, format) && source.chance(0.5);
+        // The smallest memory budget.
+        if (hasBudgets && source.chance(0.1))
+          pair.encoder.addAllowance(allowanceFor(pair.old.bytes, 0, pair.old.bytes));
+        pair.apply(isAlone ? args : ['EVAL', hasBudgets ? TIMED : SEEN, '0', ...args]);
+      }
+      pair.expectSameDigest(group.name);
+      pair.exchangeSnapshots();
+      pair.expectSameDigest(group.name);
+    }
+  },
+);
+
+test.each(RELEASES)('a SORT in a script has the same keys as in release $version', ({ version }) => {
+  const pair = new Pair(version);
+  const script = "redis.call('SET', 'b', 1) redis.call('SORT', 'b1', 'STORE', 'by', 'STORE', 'secret')";
+  pair.apply(['SET', 'secret', 'v'], ['ACL', 'SETUSER', 'ann', 'on', '~b*', '+@all']);
+  pair.apply(['kvorum.as', 'ann', 'EVAL', script, '0']);
+  expect(pair.now.peek('b')).toBeDefined();
+  pair.expectSameDigest();
+});
+
+test.each(RELEASES)('library stores are interchangeable with release $version', async ({ version }) => {
+  const { open } = await releaseOf(version).load<typeof library>('embedded/index.ts');
+  const directory = folder();
+  const releases = [open, library.open, open, library.open, open];
+  for (const [at, openStore] of releases.entries()) {
+    const store = await openStore({ directory, valueCompression: 'gzip' });
+    expect([...store.keys()].sort()).toEqual(releases.slice(0, at).map((_, written) => `key${written}`));
+    await store.set(`key${at}`, 'value '.repeat(1000));
+    // Tests both the log and a snapshot.
+    if (at % 2 === 1) await store.snapshot();
+    await store.close();
+  }
+});
+
+test.each(WITH_BUDGETS)(
+  'in format $format, commands that visit large values have the same effects and prices',
+  ({ version, format }) => {
+    const size = 140;
+    const harness = filled(format, size);
+    harness.run('SETBIT', 'bits', '1000000', '1');
+    const snapshot = snapshotOf(harness.store);
+    const unchanged = new Pair(version, snapshot);
+    for (const sample of SAMPLES) {
+      const { command, args } = callOfSample(sample, harness, size);
+      const pair = command.write ? new Pair(version, snapshot) : unchanged;
+      pair.apply(['EVAL', TIMED, '0', ...args]);
+      if (command.write) pair.expectSameDigest();
+    }
+  },
+);
+
+test('in format 8, a script is stopped at the same step', () => {
+  const pair = new Pair('0.5.0');
+  pair.apply(['CONFIG', 'SET', 'script-step-limit', '3000000']);
+  const fits = (count: number): boolean => {
+    pair.apply(['EVAL', "redis.call('SET', 'seen', ARGV[1]) for i = 1, ARGV[1] do end", '0', String(count)]);
+    return pair.old.peek('seen') === String(count);
+  };
+  let [most, tooMany] = [1, 3_000_000];
+  while (most + 1 < tooMany) {
+    const middle = (most + tooMany) >>> 1;
+    if (fits(middle)) most = middle;
+    else tooMany = middle;
+  }
+  expect(most).toBeGreaterThan(100_000);
+  pair.expectSameDigest();
+});
+
+test('in format 8, scripts keep the default limit of 500 million steps, and the budget of their entry', () => {
+  const pair = new Pair('0.5.0');
+  pair.apply(['SETBIT', 'bits', String(2 ** 30), '1']);
+  // Each call is priced at 16.8 million steps, and takes no time.
+  const script = (calls: number): string[] => [
+    'EVAL',
+    `redis.call('INCR', 'seen') for i = 1, ${calls} do redis.call('BITCOUNT', 'bits', 0, 0) end`,
+    '0',
+  ];
+  pair.apply(script(30));
+  expect(pair.now.peek('seen')).toBeUndefined();
+  pair.apply(...Array.from({ length: 7 }, () => script(29)));
+  expect(pair.now.peek('seen')).toBe('5');
+  pair.expectSameDigest();
+});

@@ -1,0 +1,68 @@
+/**
+ * How restarts affect an application that uses the README's ioredis settings. bench/rolling.ts measures the
+ * gaps.
+ */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { inspect } from 'node:util';
+import { expect, test } from 'vitest';
+import { type Cluster, isReady } from '../../support/nodes/cluster.ts';
+import { MAIN } from '../../support/build.ts';
+import { emptyCluster } from '../../support/resources.ts';
+import { until } from '../../support/wait.ts';
+import { type Outcome, README_SETTINGS, Writers } from '../../support/writers.ts';
+import { testReleases } from './each-release.ts';
+import { LATEST } from '../../support/release.ts';
+import { restart } from '../../soak/upgrade/run.ts';
+
+/**
+ * Restarts every node with this release, under load. Picks the leader whenever possible, which is the worst
+ * order.
+ */
+function roll(cluster: Cluster): Promise<Outcome> {
+  const writers = new Writers(cluster.nodes);
+  return writers.during(async () => {
+    for (const waiting = new Set(cluster.nodes); waiting.size > 0; await writers.progress()) {
+      const leader = await cluster.leader();
+      const node = waiting.has(leader) ? leader : [...waiting][0]!;
+      waiting.delete(node);
+      await restart(cluster, node, MAIN);
+      await until(`${node.id} to be ready`, () => isReady(node));
+    }
+  });
+}
+
+test('the README shows the settings that this test uses', () => {
+  const readme = readFileSync(join(import.meta.dirname, '../../../README.md'), 'utf8');
+  for (const [name, value] of Object.entries(README_SETTINGS))
+    expect(readme).toContain(`${name}: ${inspect(value)},`);
+});
+
+testReleases(
+  'no write fails or is lost in a rolling upgrade or restart, or if the leader hangs',
+  async (before) => {
+    // A long heartbeat, so that a busy machine causes no spurious elections.
+    const cluster = emptyCluster(['--heartbeat', '300']);
+    const { entry: peers } = (await cluster.addPeers(3))[0]!;
+    // Release 0.1.0 may transfer leadership with writes in flight, so it needs this flag.
+    const entry = before.version === '0.1.0' ? [...peers, '--unknown-outcome', 'disconnect'] : peers;
+    for (const node of cluster.nodes) Object.assign(node, { main: before.main, entry });
+    await cluster.launchAll();
+    await cluster.leader();
+    for (const node of cluster.nodes) node.entry = peers;
+
+    expect(await roll(cluster), 'upgrade').toMatchObject({ failed: [], lost: [] });
+    // The rest involves only this build.
+    if (before.version !== LATEST) return;
+    expect(await roll(cluster), 'restart').toMatchObject({ failed: [], lost: [] });
+
+    const writers = new Writers(cluster.nodes);
+    const hanging = writers.during(async () => {
+      const leader = await cluster.leader();
+      leader.process?.kill('SIGSTOP');
+      await writers.progress();
+      await cluster.kill(leader);
+    });
+    expect(await hanging, 'hanging').toMatchObject({ failed: [], lost: [] });
+  },
+);

@@ -1,0 +1,109 @@
+/**
+ * The previous release, as stored in git. Until the upgrade is finalized, nodes of the two releases take part
+ * in one cluster and open each other's directories. The previous release runs from its sources, with the
+ * dependencies of this one.
+ */
+import { mkdir, rm, symlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { run } from './processes.ts';
+
+interface Release {
+  readonly version: string;
+  readonly commit: string;
+  /** Its newest log format, which is also the version of its clusters. */
+  readonly format: number;
+  /** Where it has the modules that tests load, if not at their current path. */
+  readonly paths?: Readonly<Record<string, string>>;
+}
+
+/** The tests of this folder start from each of these. Add a new release at the end. */
+export const RELEASES: readonly Release[] = [
+  {
+    version: '0.1.0',
+    commit: 'bde0d11d82bca559c90088055011a62823f195da',
+    format: 3,
+    paths: {
+      'server/commands/table.ts': 'server/table.ts',
+      'server/read-config.ts': 'server/config.ts',
+      'store/replicated/settings.ts': 'store/settings.ts',
+      'store/state-machine.ts': 'store/store.ts',
+    },
+  },
+  {
+    version: '0.4.0',
+    commit: '9dbfbaa3523af27f8e6b8391072523f122e39dd9',
+    format: 7,
+    paths: { 'server/read-config.ts': 'server/config.ts' },
+  },
+  { version: '0.5.0', commit: 'f3ea7845048f722e48ed22a35dd6fbdd259e0dde', format: 8 },
+  { version: '0.6.0', commit: 'facae87d6a03f4f34b1db462670fd886ae095a56', format: 9 },
+];
+export const LATEST: string = RELEASES.at(-1)!.version;
+
+const ROOT = resolve(import.meta.dirname, '../..');
+
+/** Accepts a clone of any owner: in a container the owner is often another user. */
+const git = (args: readonly string[]): Promise<unknown> =>
+  run('git', ['-c', `safe.directory=${ROOT}`, ...args], { cwd: ROOT });
+
+export class PreviousRelease {
+  readonly directory: string;
+  readonly version: string;
+  readonly format: number;
+  readonly #paths: Release['paths'];
+
+  private constructor(directory: string, { version, format, paths }: Release) {
+    this.version = version;
+    this.format = format;
+    this.#paths = paths;
+    this.directory = directory;
+  }
+
+  /** Rejects if the commit is missing in git. */
+  static async checkOut(version = '0.1.0'): Promise<PreviousRelease> {
+    const release = RELEASES.find((each) => each.version === version)!;
+    // Node's compile cache goes by path, so consecutive tests of one worker use the same one.
+    const worker = `${process.ppid}-${process.env['VITEST_POOL_ID'] ?? process.pid}`;
+    const directory = join(tmpdir(), `kvorum-release-${version}-${worker}`);
+    await rm(directory, { recursive: true, force: true });
+    await mkdir(directory, { mode: 0o700 });
+    const archive = join(directory, 'release.tar');
+    try {
+      const take = ['archive', '--output', archive, release.commit, 'src', 'package.json', 'docs/*api.md'];
+      // The clone may be shallow.
+      await git(take).catch(() => git(['fetch', '--quiet', '--unshallow']).then(() => git(take)));
+      await run('tar', ['-xf', archive, '-C', directory]);
+    } catch (error) {
+      await rm(directory, { recursive: true });
+      throw new Error(
+        `cannot extract the previous release from git: ${(error as Error).message.trim()}. This needs git, tar and a clone with its ` +
+          'history: git fetch --unshallow',
+        { cause: error },
+      );
+    }
+    await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'));
+    return new PreviousRelease(directory, release);
+  }
+
+  /** The entry script that starts a node. */
+  get main(): string {
+    return join(this.directory, 'src/cli/main.ts');
+  }
+
+  /**
+   * Loads a module from the release's sources. The caller specifies its type, which is that of the current
+   * release if nothing has changed.
+   */
+  async load<Module>(path: string): Promise<Module> {
+    return (await import(join(this.directory, 'src', this.#paths?.[path] ?? path))) as Module;
+  }
+
+  remove(): Promise<void> {
+    return rm(this.directory, { recursive: true, force: true });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.remove();
+  }
+}
