@@ -114,9 +114,10 @@ test.each<[string, number, (store: Store) => unknown]>([
   expect([machine.format, machine.peek('a')]).toEqual([version, '2']);
 });
 
-test('the list NEW_OPTIONS has every command with options that need a newer log version', () => {
+test('the list NEW_OPTIONS has every command with options that need log format 6', () => {
+  // The newer options of JSON documents and Bloom filters all need format 8.
   const names = [...dataCommands]
-    .filter(([, { newOption }]) => newOption !== undefined)
+    .filter(([name, { minFormat }]) => minFormat !== undefined && !/^(?:json|bf)\./.test(name))
     .map(([name]) => name);
   expect(names.filter((name) => !NEW_OPTIONS.has(name))).toEqual([]);
 });

@@ -27,7 +27,7 @@ const VERSION_OF_ALL_COMMANDS = Math.max(
 );
 const REFERENCES = ['keepref', 'delref', 'acked'];
 /**
- * For each command with options that need log format 6 (`newOption`), the words that indicate such an option
+ * For each command with options that need log format 6 (`minFormat`), the words that indicate such an option
  * in a script. If no keyword does, the command's own name is listed.
  */
 export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(

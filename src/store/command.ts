@@ -60,14 +60,12 @@ export interface CommandSpec extends KeyDeclaration {
    */
   readonly databases?: 'all' | 'selected' | ((position: number, args: readonly string[]) => boolean);
   /**
-   * Overrides for calls from scripts in entries of older formats, which must behave the same in every
-   * release.
+   * The fields as they were before a log format. Scripts in older entries see these, because such entries
+   * must have the same effect in every release.
    */
-  readonly beforeFormat5?: Pick<CommandSpec, 'findKeys'>;
-  readonly beforeFormat6?: Pick<CommandSpec, 'arity'>;
-  readonly beforeFormat8?: Partial<Pick<CommandSpec, 'arity' | 'flags' | 'findKeys'>>;
-  readonly beforeFormat9?: Pick<CommandSpec, 'databases'>;
-  readonly beforeFormat10?: Pick<CommandSpec, 'keySpecs'>;
+  readonly legacy?: { readonly before: number } & Partial<
+    Pick<CommandSpec, 'arity' | 'flags' | 'findKeys' | 'keySpecs' | 'databases'>
+  >;
   /** ACL categories without `@`. */
   readonly categories: readonly string[];
   readonly summary: string;
@@ -100,6 +98,14 @@ export type Run = (context: Context, args: readonly string[], reply: ReplyWriter
 
 /** Returns the steps that a call may take on the current data: see `estimate.ts`. */
 export type Estimate = (command: DataCommand, args: readonly string[], keyspace: Keyspace) => number;
+
+/**
+ * Returns the newest option in the arguments and the log format that it needs, or null if the call needs no
+ * newer format than its command. The arguments may be malformed.
+ */
+export type MinFormat = (
+  args: readonly string[],
+) => { readonly format: number; readonly option: string } | null;
 
 /**
  * A command that operates on the keyspace. Handlers are deterministic: their only inputs are `args` and
@@ -241,20 +247,19 @@ export interface DataCommand extends CommandSpec {
    * versions do.
    */
   readonly clusterVersion?: number;
-  /**
-   * Returns the name of an option in `args` that requires log format 6, or null if there is none. The
-   * arguments may be malformed. In older entries the handler must treat that option as unknown.
-   */
-  readonly newOption?: (args: readonly string[]) => string | null;
-  /** As `newOption`, for options that need log format 8. */
-  readonly optionOfFormat8?: (args: readonly string[]) => string | null;
-  /** For a command that changes settings: returns the log format that their names and values need. */
-  readonly formatOfSettings?: (args: readonly string[]) => number;
+  /** For options that are newer than the command. In older entries the handler must treat them as unknown. */
+  readonly minFormat?: MinFormat;
 }
 
 /** Whether all members of a cluster of this version support the command. */
 export function isKnownAt({ clusterVersion }: Pick<DataCommand, 'clusterVersion'>, version: number): boolean {
   return clusterVersion === undefined || clusterVersion <= version;
+}
+
+/** Returns the command as a script in an entry of this format sees it. */
+export function commandInFormat(command: DataCommand, format: number): DataCommand {
+  const { legacy } = command;
+  return legacy === undefined || format >= legacy.before ? command : { ...command, ...legacy };
 }
 
 /** Whether the call must be rejected when memory is full. */

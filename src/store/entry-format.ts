@@ -117,7 +117,7 @@ export const FORMAT_OF = {
 /** Newest format that this release reads. */
 export const FORMAT_MAX: number = Math.max(...Object.values(FORMAT_OF));
 
-/** Whether commands accept the options that were added after Redis 7.0: see `DataCommand.newOption`. */
+/** Whether commands accept the options that were added after Redis 7.0: see `DataCommand.minFormat`. */
 export function hasNewOptions({ format }: { readonly format: number }): boolean {
   return format >= FORMAT_OF.newerCommands;
 }

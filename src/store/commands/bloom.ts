@@ -12,11 +12,12 @@ import {
   EXPANSION_MAX,
   PROBE_STEPS,
 } from '../types/bloom.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF } from '../entry-format.ts';
 import { wrongArity, rejectWith } from '../errors.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { growsTo } from '../estimate.ts';
+import { optionSince } from './min-format.ts';
 
 const NOT_FOUND = 'ERR not found';
 const NOT_CREATED = 'ERR could not create filter';
@@ -51,10 +52,7 @@ function parseExpansion(text: string, context: Context): number | null {
     : rejectWith(BAD_EXPANSION);
 }
 
-/**
- * Detects an expansion of 0, which requires log format 8. This is the `optionOfFormat8` of BF.RESERVE and
- * BF.INSERT.
- */
+/** Detects an expansion of 0 in BF.RESERVE and BF.INSERT. */
 function zeroExpansion(args: readonly string[]): string | null {
   for (let at = 2; at < args.length; at++) {
     const word = (args[at] ?? '').toLowerCase();
@@ -327,7 +325,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
     usage: '<key> <error-rate> <capacity> [EXPANSION <expansion>] [NONSCALING]',
     summary: 'Creates an empty Bloom filter for a given error rate and capacity',
     complexity: 'O(1)',
-    optionOfFormat8: zeroExpansion,
+    minFormat: optionSince(FORMAT_OF.redis8, zeroExpansion),
     run: runReserve,
   },
   {
@@ -362,7 +360,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
       '<key> [CAPACITY <capacity>] [ERROR <error-rate>] [EXPANSION <expansion>] [NOCREATE] [NONSCALING] ITEMS <item> [<item> ...]',
     summary: 'Adds items to a Bloom filter; creates a missing filter with the given options',
     complexity: 'O(N * K) where N is the number of items and K that of the hashes of all filters',
-    optionOfFormat8: zeroExpansion,
+    minFormat: optionSince(FORMAT_OF.redis8, zeroExpansion),
     run: runInsert,
   },
   {

@@ -20,6 +20,7 @@ import { isHeld } from './locks.ts';
 import { internalCommand } from './rows.ts';
 import { listed } from '../slots/split.ts';
 import { ALL_KEYS, ONE_KEY } from './positions.ts';
+import { optionSince } from './min-format.ts';
 
 export type Comparison = '=' | '!=' | '<' | '>';
 
@@ -50,7 +51,9 @@ export const ifCommand: DataCommand = internalCommand({
   name: 'kvorum.if',
   keys: ONE_KEY,
   arity: -4,
-  optionOfFormat8: ([, , of]) => (of === 'createVersion' || of === 'token' ? of : null),
+  minFormat: optionSince(FORMAT_OF.createVersions, ([, , of]) =>
+    of === 'createVersion' || of === 'token' ? of : null,
+  ),
   run: (context, args, reply) => reply.boolean(isMet(context, args)),
 });
 

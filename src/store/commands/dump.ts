@@ -14,6 +14,8 @@ import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
 import { parsedArguments, rebuiltValues, times } from '../estimate.ts';
 import { payForSteps } from '../scripts/costs.ts';
+import { FORMAT_OF } from '../entry-format.ts';
+import { optionSince } from './min-format.ts';
 
 const FREQUENCY_MAX = 255;
 /**
@@ -131,7 +133,9 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
     summary: 'Creates a key from the output of DUMP in kvorum or Redis',
     since: '2.6.0',
     complexity: 'O(N) where N is the number of bytes, O(N * log N) for sorted sets and sets',
-    newOption: (args) => (isJsonDump(args[3] ?? '') ? 'a JSON document' : newerDump(args)),
+    minFormat: optionSince(FORMAT_OF.newerCommands, (args) =>
+      isJsonDump(args[3] ?? '') ? 'a JSON document' : newerDump(args),
+    ),
     jsonBytes: (args) => jsonExpansion(args[3] ?? ''),
     run: runRestore,
   },

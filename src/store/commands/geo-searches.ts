@@ -13,12 +13,13 @@ import { NUMBER_STEPS, parsePlace, parseUnit, writeDistance, writePlace } from '
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { storeMembers } from './sorted-set-ranges.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { type Polygon, polygonOf } from '../types/geo-polygon.ts';
 import { optionAmong, OptionReader } from './option-reader.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
 import { sortSteps, sortWithProgress } from '../base/steps.ts';
+import { optionSince } from './min-format.ts';
 
 /** Syntax of a command. */
 interface Form {
@@ -337,7 +338,10 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
   {
     name: 'geosearch',
     arity: -7,
-    newOption: optionAmong(['bypolygon'], 2, new Map([['frommember', 1]])),
+    minFormat: optionSince(
+      FORMAT_OF.newerCommands,
+      optionAmong(['bypolygon'], 2, new Map([['frommember', 1]])),
+    ),
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
     estimate: searchEstimate,
@@ -352,7 +356,10 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
     name: 'geosearchstore',
     feeds: 'any',
     arity: -8,
-    newOption: optionAmong(['bypolygon'], 3, new Map([['frommember', 1]])),
+    minFormat: optionSince(
+      FORMAT_OF.newerCommands,
+      optionAmong(['bypolygon'], 3, new Map([['frommember', 1]])),
+    ),
     flags: ['write', 'denyoom'],
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access')],

@@ -20,8 +20,9 @@ import { commandsOf, type DataRow } from './rows.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { EXPIRY_MAX, type Field, Hash } from '../types/hash.ts';
-import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { integerArgument, optionAmong, OptionReader } from './option-reader.ts';
+import { newerOf, optionSince } from './min-format.ts';
 
 /** Codes that these commands return for a field. */
 const NO_FIELD = -2;
@@ -325,8 +326,12 @@ export function withFieldsLast(args: readonly string[]): readonly string[] {
 function inAnyOrder(row: ExpiryRow): ExpiryRow {
   return {
     ...row,
-    newOption: (args) =>
-      withFieldsLast(args) === args ? (row.newOption?.(args) ?? null) : 'with options behind FIELDS',
+    minFormat: newerOf(
+      optionSince(FORMAT_OF.newerCommands, (args) =>
+        withFieldsLast(args) === args ? null : 'options behind FIELDS',
+      ),
+      row.minFormat,
+    ),
     run: (context, args, reply) =>
       row.run(context, hasNewOptions(context) ? withFieldsLast(args) : args, reply),
   };
@@ -335,8 +340,8 @@ function inAnyOrder(row: ExpiryRow): ExpiryRow {
 function httl(name: string, unit: TimeUnit, summary: string): ExpiryRow {
   const flags = ['readonly', 'fast'] as const;
   const usage = `<key> ${FIELDS}`;
-  const beforeFormat10 = { keySpecs: [keysAt(1, 'RO')] };
-  return { name, arity: -5, flags, beforeFormat10, usage, summary, since: '7.4.0', run: runHttl(unit) };
+  const legacy = { before: FORMAT_OF.fieldTtlPermissions, keySpecs: [keysAt(1, 'RO')] };
+  return { name, arity: -5, flags, legacy, usage, summary, since: '7.4.0', run: runHttl(unit) };
 }
 
 const rows: readonly ExpiryRow[] = [
@@ -399,7 +404,10 @@ const rows: readonly ExpiryRow[] = [
       '<key> [NX|XX] [FNX|FXX] [EX <seconds>|PX <milliseconds>|EXAT <unix-time-seconds>|PXAT <unix-time-milliseconds>|KEEPTTL] FIELDS <numfields> <field> <value> [<field> <value> ...]',
     summary: 'Sets hash fields with an expiry time; creates a missing hash',
     since: '8.0.0',
-    newOption: optionAmong(['nx', 'xx'], 2, new Map([['fields', Infinity]])),
+    minFormat: optionSince(
+      FORMAT_OF.newerCommands,
+      optionAmong(['nx', 'xx'], 2, new Map([['fields', Infinity]])),
+    ),
     run: runHsetex,
   },
 ];

@@ -30,6 +30,7 @@ import { ALL_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
 import { perArgument, times } from '../estimate.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 
 const NO_SKETCH = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const DIRECT_ARGUMENTS_MAX = 10_000;
@@ -189,7 +190,7 @@ export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperlogl
     keys: ALL_KEYS,
     keySpecs: [keysAt(1, 'RW access insert'), keysAt(2, 'RO access', 0)],
     findKeys: keysOfMerge,
-    beforeFormat8: { findKeys: (args) => (args.length > 2 ? keysOfMerge(args) : []) },
+    legacy: { before: FORMAT_OF.redis8, findKeys: (args) => (args.length > 2 ? keysOfMerge(args) : []) },
     scriptSteps: allRegisters,
     usage: '<destkey> [<sourcekey> ...]',
     summary: 'Merges HyperLogLogs into the one at the destination key; creates a missing one',

@@ -1,7 +1,7 @@
 /** Commands that set, merge and remove values of any type in JSON documents. */
 import { meter } from '../base/meter.ts';
 import type { DataCommand } from '../command.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR, wrongArity } from '../errors.ts';
 import type { Work } from '../json/limits.ts';
 import type { Path, Segment } from '../json/path.ts';
@@ -20,6 +20,7 @@ import {
 import { GROWS, type JsonCall, jsonCommandsOf, type JsonRun, NO_DOCUMENT } from './json-call.ts';
 import { optionAmong, OptionReader } from './option-reader.ts';
 import { listed } from '../slots/split.ts';
+import { optionSince } from './min-format.ts';
 
 type Mode = 'set' | 'nx' | 'xx' | 'merge';
 
@@ -174,7 +175,7 @@ export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
     usage: '<key> <path> <value> [NX|XX] [FPHA <type>] [FORMAT (JSON|STRING)]',
     summary: 'Sets a JSON document, or values in it',
     differs: '`FPHA` always stores 64-bit floats, regardless of the type argument.',
-    optionOfFormat8: optionAmong(['format'], 4),
+    minFormat: optionSince(FORMAT_OF.redis8, optionAmong(['format'], 4)),
     run: putting('set'),
   },
   {
@@ -192,11 +193,11 @@ export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
     ...GROWS,
     name: 'json.merge',
     arity: -4,
-    beforeFormat8: { arity: 4 },
+    legacy: { before: FORMAT_OF.redis8, arity: 4 },
     usage: '<key> <path> <value> [FORMAT (JSON|STRING)]',
     summary: 'Applies a merge patch (RFC 7396) to JSON values',
     since: '2.6.0',
-    optionOfFormat8: (args) => (args.length > 4 ? 'options' : null),
+    minFormat: optionSince(FORMAT_OF.redis8, (args) => (args.length > 4 ? 'options' : null)),
     run: putting('merge'),
   },
   { ...removing, name: 'json.del', summary: 'Removes JSON values and returns their number', run: runDelete },

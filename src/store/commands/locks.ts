@@ -212,7 +212,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
     ...shared,
     name: 'kvorum.locks',
     databases: 'selected',
-    beforeFormat9: { databases: () => false },
+    legacy: { before: FORMAT_OF.lockListPermissions, databases: () => false },
     scope: 'allKeys',
     estimate: withPattern(1, wholeKeyspace),
     arity: -1,

@@ -62,7 +62,7 @@ export class OptionReader {
 }
 
 /**
- * Creates a `DataCommand.newOption` function that searches the options, starting at `from`, for one of
+ * Creates a function that searches the options, starting at `from`, for one of
  * `words`. `values` gives the number of values to skip after an option whose values could be mistaken for one
  * of `words`.
  */

@@ -5,6 +5,7 @@ import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
 import { blankRow } from './blank-row.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
 import { wholeValues } from '../estimate.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 
 /** Differences from Redis that several commands share: {@link CommandSpec.differs}. */
 export const ONE_NODE = 'Applies only to the node that receives the command.';
@@ -133,6 +134,9 @@ export function internalCommand(row: InternalRow): DataCommand {
 }
 
 /** Returns the flags of a blocking command that scripts may call only from log format 8 on. */
-export function blockingFlags(...flags: CommandFlag[]): Pick<DataRow, 'flags' | 'beforeFormat8'> {
-  return { flags, beforeFormat8: { flags: flags.toSpliced(flags.indexOf('blocking'), 0, 'noscript') } };
+export function blockingFlags(...flags: CommandFlag[]): Pick<DataRow, 'flags' | 'legacy'> {
+  return {
+    flags,
+    legacy: { before: FORMAT_OF.redis8, flags: flags.toSpliced(flags.indexOf('blocking'), 0, 'noscript') },
+  };
 }

@@ -59,7 +59,7 @@ export function parseScanOptions(
   return options;
 }
 
-/** Creates the `newOption` function of HSCAN or ZSCAN. */
+/** Creates a function that finds an option of HSCAN or ZSCAN. */
 export function scanOption(word: string): (args: readonly string[]) => string | null {
   return optionAmong([word], 3, new Map([['match', 1]]));
 }

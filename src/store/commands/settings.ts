@@ -1,5 +1,5 @@
 /** CONFIG SET: replicated settings that apply to all nodes. */
-import type { DataCommand, Run } from '../command.ts';
+import { type DataCommand, type MinFormat, type Run } from '../command.ts';
 import { rejectionOf, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import {
   displayedValue,
@@ -54,12 +54,21 @@ function formatOfSetting(name: string, text: string): number {
   return isNewValue ? FORMAT_OF.redis8 : (NEWER_SETTINGS.get(name) ?? 0);
 }
 
-/** Returns the highest format that any parameter of a CONFIG SET requires; see {@link formatOfSetting}. */
-function formatOfSettings(args: readonly string[]): number {
-  let format = 0;
-  for (let at = 2; at < args.length; at += 2)
-    format = Math.max(format, formatOfSetting((args[at] ?? '').toLowerCase(), args[at + 1] ?? ''));
-  return format;
+/** Returns the parameter of a CONFIG SET that requires the highest format. */
+function newestSetting(args: readonly string[]): ReturnType<MinFormat> {
+  let newest: ReturnType<MinFormat> = null;
+  let highest = 0;
+  for (let at = 2; at < args.length; at += 2) {
+    const option = args[at] ?? '';
+    const name = option.toLowerCase();
+    const format = Math.max(
+      formatOfSetting(name, args[at + 1] ?? ''),
+      isOld(name) ? 0 : FORMAT_OF.newerCommands,
+    );
+    if (format > highest) newest = { format, option };
+    highest = Math.max(highest, format);
+  }
+  return newest;
 }
 
 /** Whether the parameter is supported before log format 6. */
@@ -122,13 +131,12 @@ export const settingCommands: readonly DataCommand[] = commandsOf('server', [
   {
     name: 'config|set',
     audit: 'settings',
-    formatOfSettings,
     arity: -4,
     anywhere: true,
     flags: ['write', 'admin', 'noscript', 'no_multi', 'loading', 'stale'],
     keys: NO_KEYS,
     categories: ['admin', 'slow', 'dangerous'],
-    newOption: (args) => args.find((arg, at) => at > 0 && at % 2 === 0 && !isOld(arg.toLowerCase())) ?? null,
+    minFormat: newestSetting,
     usage: '<parameter> <value> [<parameter> <value> ...]',
     summary: 'Sets parameters on all nodes; changes nothing if any parameter is rejected.',
     differs: 'Sets the parameters on all nodes; see [CONFIG](#parameters-of-config-set).',

@@ -25,7 +25,7 @@ import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF } from '../entry-format.ts';
 import { rebuiltValues } from '../estimate.ts';
 import { APPEND_STEPS, keySteps, sortSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
 
@@ -368,7 +368,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     ],
     findKeys: keysOfSort({ limit: 2, get: 1, by: 1, store: 1 }),
     // As in Redis 7.0, a destination that is named like an option hides a later STORE.
-    beforeFormat5: { findKeys: keysOfSort({ limit: 2, get: 1, by: 1 }) },
+    legacy: { before: FORMAT_OF.replyOnlyCalls, findKeys: keysOfSort({ limit: 2, get: 1, by: 1 }) },
     scriptSteps: allUnderKeys,
     estimate: sortEstimate,
     categories: ['write', 'set', 'sortedset', 'list', 'slow', 'dangerous'],

@@ -8,7 +8,7 @@
 import type { DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR, WRONG_TYPE } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
 import { keysAt, keysCountedAt } from '../key-specs.ts';
@@ -27,6 +27,7 @@ import { MAP_ENTRY_BYTES, meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.
 import { rebuiltValues } from '../estimate.ts';
 import { APPEND_STEPS, searchSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
 import { heldValues } from './elements.ts';
+import { optionSince } from './min-format.ts';
 
 type Operation = 'union' | 'inter' | 'diff';
 
@@ -132,8 +133,8 @@ function parseQuery(context: Context, form: Form, args: readonly string[]): Quer
 }
 
 /**
- * Creates the `newOption` function of a command whose `numkeys` is at `at`. It skips the keys, because a key
- * may be named `count`.
+ * Creates a function that finds `AGGREGATE COUNT` in a command whose `numkeys` is at `at`. It skips the keys,
+ * because a key may be named `count`.
  */
 function countOption(at: number): (args: readonly string[]) => string | null {
   return (args) => {
@@ -300,7 +301,7 @@ const INTERSECTION =
 export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
     ...reading('zunion', 'union'),
-    newOption: countOption(1),
+    minFormat: optionSince(FORMAT_OF.newerCommands, countOption(1)),
     usage:
       '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]',
     summary: 'Returns the members of all given sorted sets, with combined scores',
@@ -308,7 +309,7 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
   },
   {
     ...reading('zinter', 'inter'),
-    newOption: countOption(1),
+    minFormat: optionSince(FORMAT_OF.newerCommands, countOption(1)),
     usage:
       '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]',
     summary: 'Returns the members that all given sorted sets have in common, with combined scores',
@@ -330,7 +331,7 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
   },
   {
     ...storing('zunionstore', 'union', '2.0.0'),
-    newOption: countOption(2),
+    minFormat: optionSince(FORMAT_OF.newerCommands, countOption(2)),
     usage:
       '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)]',
     summary: 'Stores the members of all given sorted sets, with combined scores',
@@ -338,7 +339,7 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
   },
   {
     ...storing('zinterstore', 'inter', '2.0.0'),
-    newOption: countOption(2),
+    minFormat: optionSince(FORMAT_OF.newerCommands, countOption(2)),
     usage:
       '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)]',
     summary: 'Stores the members that all given sorted sets have in common, with combined scores',

@@ -12,6 +12,7 @@ import { scanOption } from './scan-options.ts';
 import { FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { countedElements, scannedElements } from '../estimate.ts';
+import { optionSince } from './min-format.ts';
 
 // --- Adding ------------------------------------------------------------------------------------------------
 
@@ -233,10 +234,12 @@ const runRandom = randomOf(SortedSet, {
 
 const ranking = {
   arity: -3,
-  beforeFormat6: { arity: 3 },
+  legacy: { before: FORMAT_OF.newerCommands, arity: 3 },
   // Treat any additional argument as the WITHSCORE option, because older releases cannot read a log entry in
   // which the command has an additional argument.
-  newOption: (args: readonly string[]) => (args.length > 3 ? 'WITHSCORE' : null),
+  minFormat: optionSince(FORMAT_OF.newerCommands, (args: readonly string[]) =>
+    args.length > 3 ? 'WITHSCORE' : null,
+  ),
   flags: ['readonly', 'fast'],
   usage: '<key> <member> [WITHSCORE]',
 } as const;
@@ -335,7 +338,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
     arity: -3,
     flags: ['readonly'],
     scriptSteps: someElements,
-    newOption: scanOption('noscores'),
+    minFormat: optionSince(FORMAT_OF.newerCommands, scanOption('noscores')),
     usage: '<key> <cursor> [MATCH <pattern>] [COUNT <count>] [NOSCORES]',
     summary: 'Iterates incrementally over the members and scores of a sorted set',
     since: '2.8.0',

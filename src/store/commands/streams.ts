@@ -29,10 +29,11 @@ import {
   trimsWithGroups,
 } from './stream-arguments.ts';
 import { replyEntries, replyId } from './stream-replies.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF } from '../entry-format.ts';
 import { trimWithGroups } from './stream-deletions.ts';
 import { duplicateOf, nameOfContent, remember } from './stream-producers.ts';
 import { ELEMENT_STEPS, limitedBy, wholeValues } from '../estimate.ts';
+import { newerOf, optionSince } from './min-format.ts';
 
 /** Maximum number of characters in an entry: Redis's limit for one node of a stream. */
 const ENTRY_CHARACTERS_MAX = 2 ** 30;
@@ -233,8 +234,10 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
         notes: 'UPDATE instead of INSERT because of the optional trimming feature',
       },
     ],
-    newOption: referencesOption,
-    optionOfFormat8: idempotenceOption,
+    minFormat: newerOf(
+      optionSince(FORMAT_OF.newerCommands, referencesOption),
+      optionSince(FORMAT_OF.redis8, idempotenceOption),
+    ),
     usage:
       '<key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO <pid>|IDMP <pid> <iid>] [(MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>]] *|<id> <field> <value> [<field> <value> ...]',
     summary: 'Adds an entry to a stream; creates a missing stream; IDMP and IDMPAUTO skip a duplicate',
@@ -295,7 +298,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
     arity: -4,
     flags: ['write'],
     keyUse: 'RW delete',
-    newOption: referencesOption,
+    minFormat: optionSince(FORMAT_OF.newerCommands, referencesOption),
     usage: '<key> (MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>] [KEEPREF|DELREF|ACKED]',
     summary: 'Removes the oldest entries of a stream, down to a length or an ID',
     since: '5.0.0',

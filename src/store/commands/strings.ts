@@ -23,7 +23,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { append, isString, MAX_STRING_BYTES, type StringValue, textOf } from '../types/value.ts';
 import { ALL_KEYS, KEY_VALUE_PAIRS, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
-import { FORMAT_OF, followsRedis8, hasNewOptions } from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison } from './comparisons.ts';
 import { leaseArgument, requireRoomForKeys } from './lease-argument.ts';
 import { integerArgument, optionAmong } from './option-reader.ts';
@@ -31,6 +31,7 @@ import { growsTo, indexRange, wholeValues } from '../estimate.ts';
 import { keySteps } from '../base/steps.ts';
 import { meter } from '../base/meter.ts';
 import { listed, counted } from '../slots/split.ts';
+import { newerOf, optionSince } from './min-format.ts';
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
@@ -478,8 +479,10 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
       },
     ],
     findKeys: keysOfSet,
-    newOption: comparisonOfSet,
-    optionOfFormat8: (args) => (leaseOfSet(args) === 0 ? null : 'LEASE'),
+    minFormat: newerOf(
+      optionSince(FORMAT_OF.newerCommands, comparisonOfSet),
+      optionSince(FORMAT_OF.leases, (args) => (leaseOfSet(args) === 0 ? null : 'LEASE')),
+    ),
     userAt: leaseOfSet,
     precondition: requireLeaseOfSet,
     usage: `<key> <value> [NX|XX|${COMPARISON_USAGE}] [GET] ${EXPIRY_USAGE} [LEASE <lease>]`,

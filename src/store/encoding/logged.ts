@@ -52,13 +52,9 @@ export function tooNew(call: Call, version: number): string | null {
 
 /** Like {@link tooNew}, but checks only the call's options, not the command itself. */
 export function optionTooNew({ command, args }: Call, version: number): string | null {
-  const needed = command.formatOfSettings?.(args) ?? 0;
-  if (version < needed) return needs(`${command.name} of this parameter`, needed, version);
-  const newest = version < FORMAT_OF.redis8 ? (command.optionOfFormat8?.(args) ?? null) : null;
-  if (newest !== null) return needs(`${command.name} with ${newest}`, FORMAT_OF.redis8, version);
-  if (version >= FORMAT_OF.newerCommands) return null;
-  const option = command.newOption?.(args) ?? null;
-  return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_OF.newerCommands, version);
+  const needed = command.minFormat?.(args) ?? null;
+  if (needed === null || version >= needed.format) return null;
+  return needs(`${command.name} with ${needed.option}`, needed.format, version);
 }
 
 function needs(name: string, needed: number | undefined, version: number): string {

@@ -4,7 +4,7 @@
  */
 import { type Permissions, sortDenialText, describeDenial } from '../acl/permissions.ts';
 import { hasArity } from '../arity.ts';
-import { type DataCommand, NAME_MAX, runCommand } from '../command.ts';
+import { commandInFormat, type DataCommand, NAME_MAX, runCommand } from '../command.ts';
 import { type Context, inputOf, type Wait } from '../context.ts';
 import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
@@ -310,13 +310,7 @@ export class ScriptCalls implements ScriptHost {
   #find(args: readonly string[]): DataCommand | undefined {
     const { format } = this.#context;
     const command = this.#finder.find(args, format);
-    if (command === undefined || format >= FORMAT_OF.fieldTtlPermissions) return command;
-    const before5 = format < FORMAT_OF.replyOnlyCalls ? command.beforeFormat5 : undefined;
-    const before6 = hasNewOptions(this.#context) ? undefined : command.beforeFormat6;
-    const before8 = this.followsRedis8 ? undefined : command.beforeFormat8;
-    const before9 = format < FORMAT_OF.lockListPermissions ? command.beforeFormat9 : undefined;
-    if ((before5 ?? before6 ?? before8 ?? before9 ?? command.beforeFormat10) === undefined) return command;
-    return { ...command, ...command.beforeFormat10, ...before9, ...before8, ...before6, ...before5 };
+    return command && commandInFormat(command, format);
   }
 
   /** Returns the reason why the user who runs the script may not run this command, or null. */

@@ -23,7 +23,7 @@
  * | LT | no shard ends a lease before its TTL after the last renewal was sent | `lease-oracle.ts` |
  * | LK | leased keys stay until their lease ends, then go everywhere, once | `lease-oracle.ts` |
  * | LO | limits, order, tokens and guards of locks hold | `test/soak/locks/checker.ts` |
- * | SS, AT, RP | transactions across shards are strictly serializable | `test/soak/transactions/workload.ts` |
+ * | SS, AT, RP | transactions are strictly serializable | `test/soak/transactions/workload.ts` |
  * | SL | only transactions lock slots, briefly; those neither change nor migrate | `transaction-oracle.ts` |
  */
 import { snapshotOf } from '../../../src/store/testing/harness.ts';

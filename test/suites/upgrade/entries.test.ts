@@ -5,7 +5,7 @@
 import { beforeAll, expect, test } from 'vitest';
 import * as library from '../../../src/embedded/index.ts';
 import { allowanceFor } from '../../../src/store/budget.ts';
-import { type Call, type DataCommand, isKnownAt } from '../../../src/store/command.ts';
+import { type Call, commandInFormat, type DataCommand, isKnownAt } from '../../../src/store/command.ts';
 import { BatchEncoder } from '../../../src/store/encoding/batch.ts';
 import { loggedCommand, optionTooNew } from '../../../src/store/encoding/logged.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from '../../../src/store/entry-format.ts';
@@ -106,9 +106,7 @@ test('commands of release 0.1.0 keep their metadata, and new commands declare a 
   });
   for (const [name, command] of old) {
     const same = now.get(name);
-    expect(same && facts({ ...same, ...same.beforeFormat8, ...same.beforeFormat6 }), name).toEqual(
-      facts(command),
-    );
+    expect(same && facts(commandInFormat(same, FORMAT_OF_ALL)), name).toEqual(facts(command));
   }
   const untold = [...now.values()].filter(
     ({ name, clusterVersion = 0 }) => !old.has(name) && clusterVersion <= FORMAT_OF_ALL,
