@@ -51,8 +51,8 @@ const PAGES = [
   },
 ] as const;
 
-/** The base classes of the collections. Their members are shown as those of the exported subclasses. */
-const BASES = { index: 'src/common/collections.ts', sources: /./ } as const;
+/** The files of the base classes. Their members are shown as those of the exported subclasses. */
+const BASES = ['src/common/collections.ts', 'src/common/keyed.ts'];
 
 type Page = (typeof PAGES)[number];
 
@@ -62,13 +62,13 @@ type Exports = ReadonlyMap<string, Node>;
 /** The whole text of the page. Throws when a comment is missing. */
 function textOf(api: API, page: Page): string {
   const exported = exportsOf(api, page);
-  const bases = exportsOf(api, BASES);
+  const bases = new Map(BASES.flatMap((index) => [...exportsOf(api, { index, sources: /./ })]));
   const sections = [...exported].map(([name, node]) => `\n## ${name}\n\n${body(name, node, bases)}`);
   const contents = [...exported.keys()].map((name) => `[${name}](#${name.toLowerCase()})`).join(' · ');
   return linked(`${page.head}${contents}\n${sections.join('')}`, exported);
 }
 
-function exportsOf(api: API, page: Page | typeof BASES): Exports {
+function exportsOf(api: API, page: { readonly index: string; readonly sources: RegExp }): Exports {
   const config = join(ROOT, 'tsconfig.json');
   const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
   const index = project?.program.getSourceFile(join(ROOT, page.index));
@@ -77,7 +77,7 @@ function exportsOf(api: API, page: Page | typeof BASES): Exports {
   const { checker } = project;
   return new Map(
     checker.getExportsOfModule(module).flatMap((symbol) => {
-      const declared = page === BASES ? symbol : checker.getAliasedSymbol(symbol);
+      const declared = BASES.includes(page.index) ? symbol : checker.getAliasedSymbol(symbol);
       const node = declared.declarations[0]?.resolve();
       if (node === undefined) throw new Error(`${symbol.name} is exported but has no declaration`);
       return page.sources.test(node.getSourceFile().fileName) ? [[symbol.name, node]] : [];
@@ -103,8 +103,10 @@ function body(name: string, node: Node, bases: Exports): string {
   return `${code(`class ${name}${generics(node)}${heritage}`)}${text}\n${inherited}${items(name, node.members)}`;
 }
 
-/** Replaces `Read<M, T>` in the rendered members of a collection with the type that the caller gets. */
+/** Replaces the types that depend on the mode `M` in rendered members with those that the caller gets. */
 function inMode(members: string, mode: string | undefined): string {
+  if (!members.includes('Read<M, '))
+    return members.replaceAll('Of<M, ', '<').replaceAll(/Base(\w+)<M>/g, '$1');
   if (mode === 'sync') return members.replaceAll(/Read<M, (.*)>`/g, '$1`');
   return members
     .replaceAll('Read<M, ', 'Promise<')

@@ -11,7 +11,7 @@ export type { Guard } from './coordination/service.ts';
 export { View } from './api/view.ts';
 export type { ExecuteOptions, LifetimeOptions, SetOptions, WriteOptions } from './api/options.ts';
 export { Mirror } from './api/mirror.ts';
-export type { Keyed } from './api/keyed.ts';
+export type { Keyed } from './api/collections.ts';
 export { Batch } from './api/batch.ts';
 export { Transaction } from './api/transaction.ts';
 export { Counter, Hash, List, MemberSet, SortedSet } from './api/collections.ts';

@@ -22,7 +22,7 @@ import { showAs } from './shown.ts';
 import { type Bytes, toText } from './text.ts';
 import type { Value } from './value.ts';
 
-type Mode = 'sync' | 'async';
+export type Mode = 'sync' | 'async';
 type Read<M extends Mode, T> = M extends 'sync' ? T : Promise<T>;
 
 /** Runs commands in a store, on a connection or in a transaction. */

@@ -14,7 +14,7 @@ export type { StoredEntry, StoreStats } from './store.ts';
 export { type SetOptions, View } from './views/view.ts';
 export type { ViewOptions } from '../common/scope.ts';
 export type { Encoding } from '../common/encoding.ts';
-export type { Keyed } from './views/keyed.ts';
+export type { Keyed } from './views/collections.ts';
 export type { AsBuffers } from '../common/scope.ts';
 export type { RangeOptions } from '../common/range.ts';
 export { Batch, type BatchResult } from './atomic/batch.ts';

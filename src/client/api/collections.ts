@@ -5,9 +5,12 @@ import {
   BaseList,
   BaseMemberSet,
   BaseSortedSet,
+  type Runner,
   type Scored,
 } from '../../common/collections.ts';
 import type { Bytes } from '../../common/text.ts';
+import { BaseKeyed } from '../../common/keyed.ts';
+import type { Scope } from '../../common/scope.ts';
 
 /** A list of values, returned by `list(key)`. */
 export class List<V = string, In = Bytes> extends BaseList<'async', V, In> implements AsyncIterable<V> {
@@ -52,3 +55,13 @@ export class SortedSet<V = string, In = Bytes>
 
 /** A 64-bit integer, returned by `counter(key)`. A missing key counts as 0. */
 export class Counter extends BaseCounter<'async'> {}
+
+const CLASSES = { List, Hash, MemberSet, SortedSet, Counter };
+
+/** The methods for collections that `View` and `Transaction` share. The key need not exist yet. */
+export abstract class Keyed<V, In> extends BaseKeyed<'async', V, In> {
+  /** @internal */
+  constructor(scope: Scope<V, In>, runner: Runner<'async'>) {
+    super(scope, runner, CLASSES);
+  }
+}

@@ -9,9 +9,12 @@ import {
   BaseList,
   BaseMemberSet,
   BaseSortedSet,
+  type Runner,
   type Scored,
 } from '../../common/collections.ts';
 import type { Bytes } from '../../common/text.ts';
+import { BaseKeyed } from '../../common/keyed.ts';
+import type { Scope } from '../../common/scope.ts';
 
 /**
  * A list of values, returned by `store.list(key)`. An iteration returns the values as they were at its start.
@@ -58,3 +61,13 @@ export class SortedSet<V = string, In = Bytes>
 
 /** A 64-bit integer, returned by `store.counter(key)`. A missing key counts as 0. */
 export class Counter extends BaseCounter<'sync'> {}
+
+const CLASSES = { List, Hash, MemberSet, SortedSet, Counter };
+
+/** The methods for collections that `View` and `Transaction` share. The key need not exist yet. */
+export abstract class Keyed<V, In> extends BaseKeyed<'sync', V, In> {
+  /** @internal */
+  constructor(scope: Scope<V, In>, runner: Runner<'sync'>) {
+    super(scope, runner, CLASSES);
+  }
+}
