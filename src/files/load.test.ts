@@ -8,7 +8,7 @@ import { addingCommands, LARGE_BYTES } from '../formats/commands.ts';
 import type { TextOptions } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { withFooter } from '../formats/rdb/parts.ts';
-import { portable } from '../formats/rdb/values.ts';
+import { dumpForExport } from '../formats/rdb/values.ts';
 import { checkOwnCommand, type CommandCheck, isTooNew } from '../formats/replay/checks.ts';
 import { PostponedExpiries } from '../formats/replay/postponed-expiries.ts';
 import { MergedNames } from '../formats/replay/merged-names.ts';
@@ -109,7 +109,7 @@ describe.each(readdirSync(SERVERS))('files written by %s', (server) => {
       return encoder.entry({
         kind: 'dump',
         key,
-        dump: portable(key, bytes(atob(dump)), expect.unreachable)!,
+        dump: dumpForExport(key, bytes(atob(dump)), expect.unreachable)!,
         expiresAt,
       });
     });

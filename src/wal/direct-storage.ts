@@ -34,7 +34,8 @@ export function directStorage(
   const shared: DirectWriteState = { writes: 0, thread: null, isSupported: true, nextTick };
   return {
     ...nodeStorage,
-    open: (path, mode) => openFile(path, mode, (handle, lease) => new DirectFile(handle, lease, shared)),
+    open: (path, mode) =>
+      openFile(path, mode, (handle, lease) => new DirectFile(path, handle, lease, shared)),
     async lock(directory, onLost) {
       const unlock = await nodeStorage.lock(directory, onLost);
       return () => disable(shared).then(unlock);
@@ -68,8 +69,8 @@ class DirectFile extends NodeFile {
   /** The direct write in flight. */
   #write: { readonly bytes: Uint8Array; readonly position: number; readonly done: OnDurable } | null = null;
 
-  constructor(handle: FileHandle, lease: Lease | null, shared: DirectWriteState) {
-    super(handle, lease);
+  constructor(path: string, handle: FileHandle, lease: Lease | null, shared: DirectWriteState) {
+    super(path, handle, lease);
     this.#fd = handle.fd;
     this.#lease = lease;
     this.#shared = shared;

@@ -22,7 +22,7 @@ export const nodeStorage: Storage = {
   blockBytes: BLOCK_BYTES,
   makeDirectory: (path) => makeDirectory(resolve(path)),
   list: (path) => readdir(path),
-  open: (path, mode) => openFile(path, mode, (handle, lease) => new NodeFile(handle, lease)),
+  open: (path, mode) => openFile(path, mode, (handle, lease) => new NodeFile(path, handle, lease)),
   readFromDisk,
   async rename(from, to) {
     await confirmed(leaseOver(from));
@@ -61,10 +61,12 @@ async function confirmed(lease: Lease | null): Promise<void> {
 }
 
 export class NodeFile implements StorageFile {
+  readonly path: string;
   readonly #handle: FileHandle;
   readonly #lease: Lease | null;
 
-  constructor(handle: FileHandle, lease: Lease | null) {
+  constructor(path: string, handle: FileHandle, lease: Lease | null) {
+    this.path = path;
     this.#handle = handle;
     this.#lease = lease;
   }

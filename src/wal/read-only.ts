@@ -100,6 +100,7 @@ export function readOnly(storage: Storage): Storage {
     return {
       read: (buffer, position) => file.read(buffer, position),
       size: () => file.size(),
+      path: file.path,
       close: () => file.close(),
       write: never,
       // A reader needs only what is in the kernel's page cache, so syncing is left to the node that writes.

@@ -33,6 +33,8 @@ export function alignToSector(bytes: number): number {
 export type OnDurable = (error: unknown) => void;
 
 export interface StorageFile {
+  /** The path with which the file was opened. */
+  readonly path: string;
   /**
    * Fills `buffer` from `position` on; fewer bytes only at the end of the file. Resolves to the number of
    * bytes read.
@@ -151,7 +153,8 @@ export async function readExactly(
 ): Promise<Buffer> {
   const buffer = spare?.length === to - from ? spare : Buffer.allocUnsafeSlow(to - from);
   const got = await file.read(buffer, from);
-  if (got < buffer.length) throw new Error(`file ends at ${from + got}, expected ${to} bytes`);
+  if (got < buffer.length)
+    throw new Error(`${file.path} is truncated: it has ${await file.size()} bytes, and ${to} were expected`);
   return buffer;
 }
 

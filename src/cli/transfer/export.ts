@@ -14,7 +14,7 @@ import {
 } from '../../formats/format.ts';
 import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
-import { portable } from '../../formats/rdb/values.ts';
+import { dumpForExport } from '../../formats/rdb/values.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { Progress } from './progress.ts';
@@ -104,7 +104,7 @@ async function* entriesOf(
   for await (const entry of origin.entries(only)) {
     if (entry.kind !== 'dump') yield entry;
     else {
-      const dump = portable(entry.key, Buffer.from(entry.dump, 'latin1'), leaveOut);
+      const dump = dumpForExport(entry.key, Buffer.from(entry.dump, 'latin1'), leaveOut);
       if (dump !== null) yield { ...entry, dump, ...(only !== null && { database: 0 }) };
     }
   }

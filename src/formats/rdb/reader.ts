@@ -57,8 +57,8 @@ function* commandsFor(piece: Part & Piece, input: Input, reading: ReaderOptions)
     adding =
       small && (isString(value) || value.bytes <= LARGE_IN_MEMORY_BYTES) ? null : addingCommands(key, value);
     if (adding === null) {
-      const portable = (needsReencoding ? dumpOf(value, 0) : null) ?? relabelled(dump);
-      return yield* withProducers(restoreCommand(key, portable, deadline, usage), value);
+      const payload = (needsReencoding ? dumpOf(value, 0) : null) ?? relabelled(dump);
+      return yield* withProducers(restoreCommand(key, payload, deadline, usage), value);
     }
   } else if (first && last) return reading.onEmpty?.();
   if (first) yield ['DEL', key];

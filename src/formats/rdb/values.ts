@@ -99,7 +99,7 @@ export function relabelled(dump: Buffer): string {
 }
 
 /** Returns a dump for an export; null if the key is left out. Module values are passed through unchanged. */
-export function portable(key: string, dump: Buffer, leaveOut: (what: string) => void): string | null {
+export function dumpForExport(key: string, dump: Buffer, leaveOut: (what: string) => void): string | null {
   if ((dump[0] ?? 0) <= KIND.stream2) return relabelled(dump);
   const decoded = decode(key, dump);
   if (decoded.kind === 'empty') return null;

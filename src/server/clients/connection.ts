@@ -322,14 +322,14 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   get blocked(): boolean {
-    return this.keyWait.begun || this.#waits;
+    return this.keyWait.begun || this.#isWaiting;
   }
 
   get isBusy(): boolean {
     return this.touched || (this.keyWait.waiter === null && (this.blocked || !this.pipeline.idle));
   }
 
-  get #waits(): boolean {
+  get #isWaiting(): boolean {
     const { replicaWait, postponed } = this.backPressure;
     return this.keyWait.waiter !== null || replicaWait !== null || postponed !== null;
   }
@@ -478,7 +478,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
    */
   onUserDeleted(): void {
     this.identity.end();
-    if (this.#waits || this.listens || this.monitors) this.destroy();
+    if (this.#isWaiting || this.listens || this.monitors) this.destroy();
     else this.quit();
   }
 
@@ -631,7 +631,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.identity.wait.onEnd(this.pipeline.expectsReplies);
     // A blocked client that has closed its side is disconnected, unless it is waiting for the node to start.
     const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
-    if (this.#waits && !awaitsStart) this.destroy();
+    if (this.#isWaiting && !awaitsStart) this.destroy();
     else this.port.touch(this);
   }
 

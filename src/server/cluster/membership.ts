@@ -162,7 +162,8 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
         replaces: idOrNull(replaces),
       };
       return atLeader(request, reply, options, async (driver) => {
-        // The new node could not tell that the version is about to rise, and would reject requests.
+        // Add the member after a new cluster has raised its version. Otherwise it would reject newer commands
+        // instead of delaying them.
         await awaitVersion(() => driver.versionRises);
         const abilities = await abilitiesAt(url);
         const missing = abilities === null ? null : missingCapability(learner.id, abilities, driver.store);

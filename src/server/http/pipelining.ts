@@ -116,7 +116,7 @@ class PacedInput {
     while (at < bytes.length) {
       // No response could be sent.
       if (!socket.writable) return bytes.length;
-      if (this.#waits(bytes[at])) return at;
+      if (this.#pauseBefore(bytes[at])) return at;
       const before = socket._httpMessage;
       const end = this.#takePiece(bytes, at);
       this.#parse(bytes.subarray(at, end));
@@ -130,7 +130,7 @@ class PacedInput {
   }
 
   /** Whether the next byte has to wait. If so, arranges for {@link #continue} to be called. */
-  #waits(byte: number | undefined): boolean {
+  #pauseBefore(byte: number | undefined): boolean {
     const { _httpMessage: response, _paused: isCongested } = this.#socket;
     // Some clients send a line break after a body, which does not start a request.
     if (response?.req.complete === true && !isLineBreak(byte)) response.once('finish', this.#continueSoon);

@@ -249,9 +249,9 @@ function deliver(
   consumer: string | null,
   entries: StreamRange,
 ): void {
-  const note = followsRedis8(context) ? recordRead : recordReadBeforeFormat8;
+  const record = followsRedis8(context) ? recordRead : recordReadBeforeFormat8;
   entries.visit(({ id }) => {
-    note(stream, group, id);
+    record(stream, group, id);
     group.lastId = id;
     if (consumer !== null) group.assign({ id, consumer, deliveredAt: context.now, deliveries: 1 });
   });

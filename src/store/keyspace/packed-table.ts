@@ -27,31 +27,31 @@ import { FORMAT_OF } from '../entry-format.ts';
 import { firstPackingFormat } from '../types/packed-sequence.ts';
 import { borrowCell, returnCell } from '../types/working-buffer.ts';
 
-const USAGE = 0;
-const TIMER = 4;
-const KEY_LENGTH = 8;
-const VALUE_LENGTH = 10;
+const USAGE_OFFSET = 0;
+const TIMER_OFFSET = 4;
+const KEY_LENGTH_OFFSET = 8;
+const VALUE_LENGTH_OFFSET = 10;
 /**
  * The low 32 bits of each version have a word of their own. The high 20 bits share five bytes, which are
  * accessed as two overlapping words. No version reaches 2^52, because `Keyspace.version` must double it.
  */
-const VERSION_LOW = 12;
-const CREATE_VERSION_LOW = 16;
-const VERSION_HIGH = 20;
-const CREATE_VERSION_HIGH = 21;
+const VERSION_LOW_OFFSET = 12;
+const CREATE_VERSION_LOW_OFFSET = 16;
+const VERSION_HIGH_OFFSET = 20;
+const CREATE_VERSION_HIGH_OFFSET = 21;
 const HIGH_BITS = 20;
 const HIGH_MASK: number = 2 ** HIGH_BITS - 1;
 const WORD_RANGE: number = 2 ** 32;
-const KEY = 25;
+const KEY_OFFSET = 25;
 const IS_COLLECTION = 0x8000;
 /** The positions of the fields in a collection's first word. */
 const SIZE_SHIFT = 17;
 const KIND_SHIFT = 27;
 const LARGE_SHIFT = 30;
 /** Offsets within a collection. */
-const SAVED_BYTES = 4;
-const CHARACTERS = 6;
-const ELEMENTS = 8;
+const SAVED_BYTES_OFFSET = 4;
+const CHARACTERS_OFFSET = 6;
+const ELEMENTS_OFFSET = 8;
 const NO_TIMER = -1;
 /** From this length on, a native call compares faster than a loop. */
 const NATIVE_COMPARE_MIN = 96;
@@ -69,7 +69,7 @@ export interface CellCollection {
 export type CellValue = string | CellCollection;
 
 function lengthOf(value: CellValue): number {
-  return typeof value === 'string' ? value.length : ELEMENTS + value.packed.elements.length;
+  return typeof value === 'string' ? value.length : ELEMENTS_OFFSET + value.packed.elements.length;
 }
 
 function bitsOf(word: number, from: number, to: number): number {
@@ -83,24 +83,24 @@ function packedSinceIn(word: number, characters: number): number {
 }
 
 function writeVersion(numbers: DataView, cell: number, version: number): void {
-  const others = numbers.getInt32(cell + VERSION_HIGH, true) & ~HIGH_MASK;
-  numbers.setUint32(cell + VERSION_LOW, version >>> 0, true);
-  numbers.setInt32(cell + VERSION_HIGH, others | (version / WORD_RANGE), true);
+  const others = numbers.getInt32(cell + VERSION_HIGH_OFFSET, true) & ~HIGH_MASK;
+  numbers.setUint32(cell + VERSION_LOW_OFFSET, version >>> 0, true);
+  numbers.setInt32(cell + VERSION_HIGH_OFFSET, others | (version / WORD_RANGE), true);
 }
 
 /** Does not read the cell, which is new and may not be in the CPU cache. */
 function writeVersions(numbers: DataView, cell: number, version: number, createVersion: number): void {
   const createHigh = (createVersion / WORD_RANGE) | 0;
-  numbers.setUint32(cell + VERSION_LOW, version >>> 0, true);
-  numbers.setUint32(cell + CREATE_VERSION_LOW, createVersion >>> 0, true);
-  numbers.setInt32(cell + CREATE_VERSION_HIGH, createHigh << (32 - HIGH_BITS), true);
-  numbers.setInt32(cell + VERSION_HIGH, (createHigh << HIGH_BITS) | (version / WORD_RANGE), true);
+  numbers.setUint32(cell + VERSION_LOW_OFFSET, version >>> 0, true);
+  numbers.setUint32(cell + CREATE_VERSION_LOW_OFFSET, createVersion >>> 0, true);
+  numbers.setInt32(cell + CREATE_VERSION_HIGH_OFFSET, createHigh << (32 - HIGH_BITS), true);
+  numbers.setInt32(cell + VERSION_HIGH_OFFSET, (createHigh << HIGH_BITS) | (version / WORD_RANGE), true);
 }
 
 export class PackedTable {
   readonly index: PackedIndex = new PackedIndex();
   readonly deadlines: PackedExpiryHeap = new PackedExpiryHeap((address, place) =>
-    this.#setInt32(address, TIMER, place),
+    this.#setInt32(address, TIMER_OFFSET, place),
   );
   /** Counts the changes that may invalidate a cached address or value. */
   changes = 0;
@@ -158,12 +158,12 @@ export class PackedTable {
   /** Adds a new key, for which `initialize` must be called next. Returns 0 if it can't be packed. */
   add(key: string, hash: number, value: CellValue): Address {
     if (this.#cells.isFull || !this.index.makeRoom(hash)) return 0;
-    const address = this.#cells.allocate(KEY + key.length + lengthOf(value));
+    const address = this.#cells.allocate(KEY_OFFSET + key.length + lengthOf(value));
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
-    page.numbers.setInt32(at + TIMER, NO_TIMER, true);
-    page.numbers.setUint16(at + KEY_LENGTH, key.length, true);
-    writeLatin1(page.bytes, at + KEY, key);
+    page.numbers.setInt32(at + TIMER_OFFSET, NO_TIMER, true);
+    page.numbers.setUint16(at + KEY_LENGTH_OFFSET, key.length, true);
+    writeLatin1(page.bytes, at + KEY_OFFSET, key);
     this.#writeValue(address, key.length, value);
     this.index.add(hash, address);
     return address;
@@ -176,14 +176,14 @@ export class PackedTable {
   setValue(address: Address, hash: number, value: CellValue): Address {
     const page = this.#cells.pageOf(address);
     const keyLength = this.keyLengthAt(address);
-    const bytes = KEY + keyLength + lengthOf(value);
+    const bytes = KEY_OFFSET + keyLength + lengthOf(value);
     const moves = cellBytesFor(bytes) !== page.cellBytes;
     if (moves && this.#cells.isFull) return 0;
     const elements = typeof value === 'string' ? value : value.packed.elements;
     if (
       moves ||
       typeof elements === 'string' ||
-      !elements.isAt(page.bytes, page.offsetOf(address) + KEY + keyLength + ELEMENTS)
+      !elements.isAt(page.bytes, page.offsetOf(address) + KEY_OFFSET + keyLength + ELEMENTS_OFFSET)
     )
       returnCell();
     this.#count(address, -1);
@@ -192,7 +192,7 @@ export class PackedTable {
       target = this.#cells.allocate(bytes);
       const to = this.#cells.pageOf(target);
       const from = page.offsetOf(address);
-      page.bytes.copy(to.bytes, to.offsetOf(target), from, from + KEY + keyLength);
+      page.bytes.copy(to.bytes, to.offsetOf(target), from, from + KEY_OFFSET + keyLength);
       this.#moved(hash, address, target);
     }
     this.#writeValue(target, keyLength, value);
@@ -213,16 +213,16 @@ export class PackedTable {
     if (index.sizeOf(bucket) === 0 && bucket > 0) index.reserve(bucket, index.sizeOf(bucket - 1));
     if (this.#cells.isFull || index.first(hash) !== 0 || !index.makeRoom(hash)) return false;
     const { keyLength, valueLength, expiresAt } = stored;
-    const address = this.#cells.allocate(KEY + keyLength + valueLength);
+    const address = this.#cells.allocate(KEY_OFFSET + keyLength + valueLength);
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
     const at = page.offsetOf(address);
     writeVersions(numbers, at, stored.version, stored.createVersion);
-    numbers.setInt32(at + USAGE, usage, true);
-    numbers.setInt32(at + TIMER, NO_TIMER, true);
-    numbers.setUint16(at + KEY_LENGTH, keyLength, true);
-    numbers.setUint16(at + VALUE_LENGTH, valueLength, true);
-    stored.copyTo(page.bytes, at + KEY);
+    numbers.setInt32(at + USAGE_OFFSET, usage, true);
+    numbers.setInt32(at + TIMER_OFFSET, NO_TIMER, true);
+    numbers.setUint16(at + KEY_LENGTH_OFFSET, keyLength, true);
+    numbers.setUint16(at + VALUE_LENGTH_OFFSET, valueLength, true);
+    stored.copyTo(page.bytes, at + KEY_OFFSET);
     this.totals.size.add(KEY_OVERHEAD_BYTES + keyLength + valueLength);
     index.add(hash, address);
     if (expiresAt !== 0) this.deadlines.add(expiresAt, address);
@@ -249,16 +249,16 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
     const { numbers } = page;
-    if (numbers.getUint16(at + KEY_LENGTH, true) !== key.length) return false;
+    if (numbers.getUint16(at + KEY_LENGTH_OFFSET, true) !== key.length) return false;
     if (key.length >= NATIVE_COMPARE_MIN) return this.keyAt(address) === key;
     for (let each = 0; each < key.length; each++)
-      if (numbers.getUint8(at + KEY + each) !== key.charCodeAt(each)) return false;
+      if (numbers.getUint8(at + KEY_OFFSET + each) !== key.charCodeAt(each)) return false;
     return true;
   }
 
   hashAt(address: Address): number {
     const page = this.#cells.pageOf(address);
-    const from = page.offsetOf(address) + KEY;
+    const from = page.offsetOf(address) + KEY_OFFSET;
     return fnv1aOfBytes(page.bytes, from, from + this.keyLengthAt(address));
   }
 
@@ -267,36 +267,36 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
     const { numbers } = page;
-    const length = numbers.getUint16(at + KEY_LENGTH, true);
+    const length = numbers.getUint16(at + KEY_LENGTH_OFFSET, true);
     const common = Math.min(length, key.length);
     for (let each = 0; each < common; each++) {
-      const difference = numbers.getUint8(at + KEY + each) - key.charCodeAt(each);
+      const difference = numbers.getUint8(at + KEY_OFFSET + each) - key.charCodeAt(each);
       if (difference !== 0) return difference < 0;
     }
     return length < key.length;
   }
 
   keyAt(address: Address): string {
-    return this.#text(address, KEY, this.keyLengthAt(address));
+    return this.#text(address, KEY_OFFSET, this.keyLengthAt(address));
   }
 
   valueAt(address: Address): string {
-    return this.#text(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address));
+    return this.#text(address, KEY_OFFSET + this.keyLengthAt(address), this.valueLengthAt(address));
   }
 
   hasCollection(address: Address): boolean {
-    return this.#uint16(address, VALUE_LENGTH) >= IS_COLLECTION;
+    return this.#uint16(address, VALUE_LENGTH_OFFSET) >= IS_COLLECTION;
   }
 
   /** Returns the collection's {@link PACKED_KIND}. */
   kindAt(address: Address): number {
-    return bitsOf(this.#int32(address, KEY + this.keyLengthAt(address)), KIND_SHIFT, LARGE_SHIFT);
+    return bitsOf(this.#int32(address, KEY_OFFSET + this.keyLengthAt(address)), KIND_SHIFT, LARGE_SHIFT);
   }
 
   packedSinceAt(address: Address): number {
     if (!this.hasCollection(address)) return FORMAT_OF.packedSizes;
-    const at = KEY + this.keyLengthAt(address);
-    return packedSinceIn(this.#int32(address, at), this.#uint16(address, at + CHARACTERS));
+    const at = KEY_OFFSET + this.keyLengthAt(address);
+    return packedSinceIn(this.#int32(address, at), this.#uint16(address, at + CHARACTERS_OFFSET));
   }
 
   /** `borrows`: whether the elements stay in the cell, instead of being copied: see `working-buffer.ts`. */
@@ -304,15 +304,15 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const { bytes, numbers } = page;
     const cell = page.offsetOf(address);
-    const at = cell + KEY + numbers.getUint16(cell + KEY_LENGTH, true);
+    const at = cell + KEY_OFFSET + numbers.getUint16(cell + KEY_LENGTH_OFFSET, true);
     const word = numbers.getInt32(at, true);
-    const from = at + ELEMENTS;
-    const to = at + numbers.getUint16(cell + VALUE_LENGTH, true) - IS_COLLECTION;
+    const from = at + ELEMENTS_OFFSET;
+    const to = at + numbers.getUint16(cell + VALUE_LENGTH_OFFSET, true) - IS_COLLECTION;
     return {
       kind: bitsOf(word, KIND_SHIFT, LARGE_SHIFT),
       isLarge: word >> LARGE_SHIFT !== 0,
       size: bitsOf(word, SIZE_SHIFT, KIND_SHIFT),
-      characters: numbers.getUint16(at + CHARACTERS, true),
+      characters: numbers.getUint16(at + CHARACTERS_OFFSET, true),
       elements: borrows
         ? borrowCell(bytes, from, to - from, cell + page.cellBytes - from)
         : bytes.latin1Slice(from, to),
@@ -322,16 +322,16 @@ export class PackedTable {
   replyValue(address: Address, reply: ReplyWriter): void {
     if (reply.bulkOf === undefined) return reply.bulk(this.valueAt(address));
     const page = this.#cells.pageOf(address);
-    const from = page.offsetOf(address) + KEY + this.keyLengthAt(address);
+    const from = page.offsetOf(address) + KEY_OFFSET + this.keyLengthAt(address);
     reply.bulkOf(page.bytes, from, this.valueLengthAt(address));
   }
 
   copyKey(address: Address, writer: ByteWriter): void {
-    this.#copy(address, KEY, this.keyLengthAt(address), writer);
+    this.#copy(address, KEY_OFFSET, this.keyLengthAt(address), writer);
   }
 
   copyValue(address: Address, writer: ByteWriter): void {
-    this.#copy(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address), writer);
+    this.#copy(address, KEY_OFFSET + this.keyLengthAt(address), this.valueLengthAt(address), writer);
   }
 
   /** Copies the value to offset `at` of the target, and returns its length. */
@@ -339,8 +339,8 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const { numbers: source } = page;
     const cell = page.offsetOf(address);
-    const from = cell + KEY + source.getUint16(cell + KEY_LENGTH, true);
-    const length = source.getUint16(cell + VALUE_LENGTH, true) & ~IS_COLLECTION;
+    const from = cell + KEY_OFFSET + source.getUint16(cell + KEY_LENGTH_OFFSET, true);
+    const length = source.getUint16(cell + VALUE_LENGTH_OFFSET, true) & ~IS_COLLECTION;
     if (length >= NATIVE_COPY_MIN) return page.bytes.copy(target.bytes, at, from, from + length);
     const { numbers } = target;
     let done = 0;
@@ -351,25 +351,25 @@ export class PackedTable {
   }
 
   keyLengthAt(address: Address): number {
-    return this.#uint16(address, KEY_LENGTH);
+    return this.#uint16(address, KEY_LENGTH_OFFSET);
   }
 
   valueLengthAt(address: Address): number {
-    return this.#uint16(address, VALUE_LENGTH) & ~IS_COLLECTION;
+    return this.#uint16(address, VALUE_LENGTH_OFFSET) & ~IS_COLLECTION;
   }
 
   /** The size that `bytesOf` would report for the key at this address. */
   countedAt(address: Address): number {
     const keyLength = this.keyLengthAt(address);
-    const length = this.#uint16(address, VALUE_LENGTH);
+    const length = this.#uint16(address, VALUE_LENGTH_OFFSET);
     const bytes =
-      length < IS_COLLECTION ? length : bitsOf(this.#int32(address, KEY + keyLength), 0, SIZE_SHIFT);
+      length < IS_COLLECTION ? length : bitsOf(this.#int32(address, KEY_OFFSET + keyLength), 0, SIZE_SHIFT);
     return KEY_OVERHEAD_BYTES + keyLength + bytes;
   }
 
   savedAt(address: Address): number {
     return this.hasCollection(address)
-      ? this.#uint16(address, KEY + this.keyLengthAt(address) + SAVED_BYTES)
+      ? this.#uint16(address, KEY_OFFSET + this.keyLengthAt(address) + SAVED_BYTES_OFFSET)
       : 0;
   }
 
@@ -377,23 +377,23 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
     const at = page.offsetOf(address);
-    const high = numbers.getInt32(at + VERSION_HIGH, true) & HIGH_MASK;
-    return high * WORD_RANGE + numbers.getUint32(at + VERSION_LOW, true);
+    const high = numbers.getInt32(at + VERSION_HIGH_OFFSET, true) & HIGH_MASK;
+    return high * WORD_RANGE + numbers.getUint32(at + VERSION_LOW_OFFSET, true);
   }
 
   createVersionAt(address: Address): number {
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
     const at = page.offsetOf(address);
-    const high = numbers.getInt32(at + CREATE_VERSION_HIGH, true) >>> (32 - HIGH_BITS);
-    return high * WORD_RANGE + numbers.getUint32(at + CREATE_VERSION_LOW, true);
+    const high = numbers.getInt32(at + CREATE_VERSION_HIGH_OFFSET, true) >>> (32 - HIGH_BITS);
+    return high * WORD_RANGE + numbers.getUint32(at + CREATE_VERSION_LOW_OFFSET, true);
   }
 
   initialize(address: Address, version: number, createVersion: number, usage: number): void {
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
     writeVersions(page.numbers, at, version, createVersion);
-    page.numbers.setInt32(at + USAGE, usage, true);
+    page.numbers.setInt32(at + USAGE_OFFSET, usage, true);
   }
 
   setVersion(address: Address, version: number): void {
@@ -402,27 +402,27 @@ export class PackedTable {
   }
 
   usageAt(address: Address): number {
-    return this.#int32(address, USAGE);
+    return this.#int32(address, USAGE_OFFSET);
   }
 
   setUsage(address: Address, usage: number): void {
-    this.#setInt32(address, USAGE, usage);
+    this.#setInt32(address, USAGE_OFFSET, usage);
   }
 
   /** In ms since 1970, 0 for none. */
   expiryAt(address: Address): number {
-    const place = this.#int32(address, TIMER);
+    const place = this.#int32(address, TIMER_OFFSET);
     return place === NO_TIMER ? 0 : unsuspended(this.deadlines.expiryAt(place));
   }
 
   setExpiry(address: Address, deadline: number): void {
-    const place = this.#int32(address, TIMER);
+    const place = this.#int32(address, TIMER_OFFSET);
     if (place === NO_TIMER) {
       if (deadline !== 0) this.deadlines.add(deadline, address);
     } else if (deadline !== 0) this.deadlines.replace(place, deadline, address);
     else {
       this.deadlines.remove(place);
-      this.#setInt32(address, TIMER, NO_TIMER);
+      this.#setInt32(address, TIMER_OFFSET, NO_TIMER);
     }
   }
 
@@ -439,7 +439,7 @@ export class PackedTable {
 
   #moved(hash: number, from: Address, to: Address): void {
     this.index.moved(hash, from, to);
-    const place = this.#int32(to, TIMER);
+    const place = this.#int32(to, TIMER_OFFSET);
     if (place !== NO_TIMER) this.deadlines.moved(place, to);
   }
 
@@ -448,16 +448,16 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
     const cell = page.offsetOf(address);
-    const keyLength = numbers.getUint16(cell + KEY_LENGTH, true);
-    const length = numbers.getUint16(cell + VALUE_LENGTH, true);
+    const keyLength = numbers.getUint16(cell + KEY_LENGTH_OFFSET, true);
+    const length = numbers.getUint16(cell + VALUE_LENGTH_OFFSET, true);
     if (length < IS_COLLECTION) return this.totals.size.add(sign * (KEY_OVERHEAD_BYTES + keyLength + length));
-    const at = cell + KEY + keyLength;
+    const at = cell + KEY_OFFSET + keyLength;
     const word = numbers.getInt32(at, true);
     this.totals.addCollection(
       sign,
       KEY_OVERHEAD_BYTES + keyLength + bitsOf(word, 0, SIZE_SHIFT),
-      numbers.getUint16(at + SAVED_BYTES, true),
-      packedSinceIn(word, numbers.getUint16(at + CHARACTERS, true)),
+      numbers.getUint16(at + SAVED_BYTES_OFFSET, true),
+      packedSinceIn(word, numbers.getUint16(at + CHARACTERS_OFFSET, true)),
       bitsOf(word, KIND_SHIFT, LARGE_SHIFT),
       bitsOf(word, SIZE_SHIFT, KIND_SHIFT),
     );
@@ -467,25 +467,25 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
     const cell = page.offsetOf(address);
-    const at = cell + KEY + keyLength;
+    const at = cell + KEY_OFFSET + keyLength;
     if (typeof value === 'string') {
-      numbers.setUint16(cell + VALUE_LENGTH, value.length, true);
+      numbers.setUint16(cell + VALUE_LENGTH_OFFSET, value.length, true);
       writeLatin1(page.bytes, at, value);
       this.totals.size.add(KEY_OVERHEAD_BYTES + keyLength + value.length);
       return;
     }
     const { packed, bytes, savedBytes } = value;
-    numbers.setUint16(cell + VALUE_LENGTH, IS_COLLECTION | lengthOf(value), true);
+    numbers.setUint16(cell + VALUE_LENGTH_OFFSET, IS_COLLECTION | lengthOf(value), true);
     const { size, kind, isLarge, elements } = packed;
     numbers.setInt32(
       at,
       bytes | (size << SIZE_SHIFT) | (kind << KIND_SHIFT) | (isLarge ? 1 << LARGE_SHIFT : 0),
       true,
     );
-    numbers.setUint16(at + SAVED_BYTES, savedBytes, true);
-    numbers.setUint16(at + CHARACTERS, packed.characters, true);
-    if (typeof elements === 'string') writeLatin1(page.bytes, at + ELEMENTS, elements);
-    else elements.copyTo(page.bytes, at + ELEMENTS);
+    numbers.setUint16(at + SAVED_BYTES_OFFSET, savedBytes, true);
+    numbers.setUint16(at + CHARACTERS_OFFSET, packed.characters, true);
+    if (typeof elements === 'string') writeLatin1(page.bytes, at + ELEMENTS_OFFSET, elements);
+    else elements.copyTo(page.bytes, at + ELEMENTS_OFFSET);
     this.#count(address, 1);
   }
 

@@ -108,7 +108,7 @@ export class MemberRows {
     const row = this.#length++;
     if (row % 2 ** GROUP_BITS === 0)
       this.#ownGroups().push({ mark: this.#mark, marks: [], names: [], scores: [] });
-    if ((row & MASK) === 0) this.#setPage(row, [], doubles());
+    if ((row & MASK) === 0) this.#setPage(row, [], emptyDoubleArray());
     else this.#ownPage(row);
     this.#names(row).push(name);
     this.#scores(row).push(score);
@@ -123,7 +123,7 @@ export class MemberRows {
     const row = --this.#length;
     if (this.isFree(row)) this.#unlink(row);
     if (row % 2 ** GROUP_BITS === 0) this.#ownGroups().pop();
-    else if ((row & MASK) === 0) this.#setPage(row, [], doubles());
+    else if ((row & MASK) === 0) this.#setPage(row, [], emptyDoubleArray());
     else {
       this.#ownPage(row);
       this.#names(row).pop();
@@ -182,7 +182,7 @@ function pageOf(row: number): number {
 /**
  * An empty array that V8 has already specialized for doubles, so that its users see only one kind of array.
  */
-export function doubles(): number[] {
+export function emptyDoubleArray(): number[] {
   const array = [0.5];
   array.pop();
   return array;

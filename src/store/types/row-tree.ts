@@ -12,7 +12,7 @@ import { invariant } from '../base/invariant.ts';
 import { meter } from '../base/meter.ts';
 import { APPEND_STEPS, VISIT_STEPS } from '../base/steps.ts';
 import { FANOUT, GUESSES_MAX, MERGED_MAX } from '../base/tree.ts';
-import { doubles, type MemberRows, NO_ROW, TRIMMED_SIZE_MAX } from './member-rows.ts';
+import { emptyDoubleArray, type MemberRows, NO_ROW, TRIMMED_SIZE_MAX } from './member-rows.ts';
 
 /** Entries. Its parent knows how many of them are valid. */
 type Leaf = number[];
@@ -69,7 +69,7 @@ export class RowTree {
   readonly #by: 'score' | 'hash';
   #mark = ++lastMark;
   /** Always a branch, even if it has one leaf or none. */
-  #root: Branch = { children: [], slots: doubles() };
+  #root: Branch = { children: [], slots: emptyDoubleArray() };
   #ownsRoot = true;
   #height = 1;
   #size = 0;
@@ -255,7 +255,7 @@ export class RowTree {
     if (this.#size <= TRIMMED_SIZE_MAX && this.#height === 1)
       root.children[0] = (root.children[0] as Leaf).slice();
     if (split === null) return true;
-    this.#root = { children: [], slots: doubles() };
+    this.#root = { children: [], slots: emptyDoubleArray() };
     this.#height++;
     for (const [at, child] of [root, split].entries())
       this.#addChild(this.#root, this.#height, at, child, countUpTo(child, child.children.length));

@@ -228,6 +228,7 @@ export class Disk {
       if (!open) throw new Error(`${path} is used after it was closed`);
     };
     const file: StorageFile = {
+      path,
       read: (buffer, position) => {
         mustBeOpen();
         return operate('read', path, {

@@ -179,7 +179,7 @@ test('what a route ignores is not logged, and does not hide the request', async 
   ]);
 });
 
-test('a user who deletes itself is named', async () => {
+test('the audit line of ACL DELUSER names the caller, even if it deleted itself', async () => {
   await linesOf(1, () => asAnn(leader, ['ACL', 'SETUSER', 'bob', 'on', 'nopass', '+@all']));
   const deleteSelf = () => send(leader, ...lines('AUTH bob x', 'ACL DELUSER bob')).catch(() => {});
   expect(await linesOf(1, deleteSelf)).toMatchObject([{ msg: 'audit: ACL DELUSER bob', user: 'bob' }]);

@@ -134,6 +134,7 @@ export class FaultyStorage implements Storage {
         generation,
       );
     const file: StorageFile = {
+      path,
       read: (buffer, position) =>
         operation('read', () => inode.content.copy(buffer, 0, position, position + buffer.length)),
       write: (buffers, position) => operation('write', () => inode.write(Buffer.concat(buffers), position)),
