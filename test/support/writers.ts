@@ -8,8 +8,8 @@ import { Cluster as Ioredis } from 'ioredis';
 import type { Address } from './resp-client.ts';
 import { until } from './wait.ts';
 
-/** A test compares these with the README. */
-export const README_SETTINGS = {
+/** A test compares these with docs/guides/clients.md. */
+export const RECOMMENDED_SETTINGS = {
   maxRedirections: 100,
   retryDelayOnMoved: 20,
   redisOptions: { socketTimeout: 5000, connectTimeout: 1000 },
@@ -20,7 +20,7 @@ export const VALUE = 'a-confidential-value';
 const KEYS_PER_READ = 500;
 
 export interface WritersOptions {
-  /** Default: {@link README_SETTINGS}. */
+  /** Default: {@link RECOMMENDED_SETTINGS}. */
   readonly settings?: ConstructorParameters<typeof Ioredis>[1];
   /** One client is started for each of these pauses between writes. */
   readonly pausesMs?: readonly number[];
@@ -51,7 +51,7 @@ export class Writers {
   constructor(nodes: readonly Address[], { settings, pausesMs = PAUSES_MS }: WritersOptions = {}) {
     const addresses = nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
     this.#clients = pausesMs.map(() =>
-      new Ioredis(addresses, settings ?? README_SETTINGS).on('error', () => {}),
+      new Ioredis(addresses, settings ?? RECOMMENDED_SETTINGS).on('error', () => {}),
     );
     this.#loops = this.#clients.map((client, at) => this.#write(client, pausesMs[at] ?? 0));
   }

@@ -88,6 +88,16 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     expect(await application.ended).toMatchObject({ code: 0, out: 'writing\nlost: 0\n' });
   });
 
+  test.skipIf(!hasTool('nc'))('the commands of the README read a key after its node is killed', async () => {
+    const { PATH: _, ...env } = process.env;
+    const [commands] = sourcesOf('README.md', 'A cluster of three nodes', 'sh');
+    const docker = `env -C '${ROOT}' docker ${COMPOSE.join(' ')} </dev/null`;
+    const typed = commands.replaceAll('docker compose -f docker-compose.cluster.yml', docker);
+    // The image is built already.
+    const { out } = await new Reader(env).type(typed.replace(' --build', ''));
+    expect(out).toContain('$5\r\nAlice\r\n');
+  });
+
   test('data survives a restart of all containers', async () => {
     compose('restart');
     compose('up', '--wait');

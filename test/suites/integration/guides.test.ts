@@ -73,10 +73,9 @@ function expectLinesIn(file: string, source: string): void {
   for (const line of source.split('\n')) expect(program).toContain(line.trim());
 }
 
-test('the programs of the README', async () => {
-  const programs = examplesOf('README.md', withPorts).filter(({ language }) => language === 'js');
-  expect(programs).not.toEqual([]);
-  for (const { source } of programs) expect(await newReader().runProgram(source)).toBe('Alice\n');
+test.runIf(hasTool('nc'))('the exchange with nc in the README', async () => {
+  const [command, shown] = transcriptOf(withPorts(sourcesOf('README.md', 'Quick start', 'console')[0]));
+  expect((await newReader().type(command)).out.replaceAll('\r', '')).toBe(shown);
 });
 
 test.each(['events', 'json', 'scripting'])('%s.md', async (name) => {

@@ -1,16 +1,15 @@
 /**
- * How restarts affect an application that uses the README's ioredis settings. bench/rolling.ts measures the
- * gaps.
+ * How restarts affect an application that uses the recommended ioredis settings. bench/rolling.ts measures
+ * the gaps.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
 import { type Cluster, isReady } from '../../support/nodes/cluster.ts';
 import { MAIN } from '../../support/build.ts';
 import { emptyCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
-import { type Outcome, README_SETTINGS, Writers } from '../../support/writers.ts';
+import { type Outcome, RECOMMENDED_SETTINGS, Writers } from '../../support/writers.ts';
 import { testReleases } from './each-release.ts';
 import { LATEST } from '../../support/release.ts';
 import { restart } from '../../soak/upgrade/run.ts';
@@ -32,10 +31,11 @@ function roll(cluster: Cluster): Promise<Outcome> {
   });
 }
 
-test('the README shows the settings that this test uses', () => {
-  const readme = readFileSync(join(import.meta.dirname, '../../../README.md'), 'utf8');
-  for (const [name, value] of Object.entries(README_SETTINGS))
-    expect(readme).toContain(`${name}: ${inspect(value)},`);
+test('the guide recommends the settings that this test uses', () => {
+  const guide = readFileSync(join(import.meta.dirname, '../../../docs/guides/clients.md'), 'utf8');
+  const { redisOptions, ...others } = RECOMMENDED_SETTINGS;
+  for (const [name, value] of Object.entries({ ...others, ...redisOptions }))
+    expect(guide).toMatch(new RegExp(`${name}: ${value}\\b`));
 });
 
 testReleases(
