@@ -38,7 +38,7 @@ type Settings = Pick<RedisOptions, 'socketTimeout' | 'sentinelCommandTimeout'>;
 /** The options of each client, besides the Sentinels and the name of the primary. */
 const CLIENTS = {
   defaults: {},
-  timeouts: { socketTimeout: 2000, sentinelCommandTimeout: 1000 },
+  timeouts: { socketTimeout: 5000, sentinelCommandTimeout: 1000 },
 } satisfies Record<string, Settings>;
 
 const PUSH_EVERY_MS = 10;
