@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- rolling`: how long a write of ioredis, with the recommended settings, waits while all nodes
+ * `npm run bench -- rolling`: how long a write of a tuned ioredis cluster client waits while all nodes
  * are restarted one after the other, the leader first. Exits with 1 if a write failed or was lost.
  *
  * Options: --rounds N (5), --nodes N (3); --from FILE: the main file of another release, from which the first
