@@ -58,7 +58,7 @@ These differences apply to all commands:
 - Writes go through the log: the reply is sent when a majority has the write on disk. A follower redirects commands
   on keys with \`-MOVED\`, or forwards them to the leader; see [Clients](../guides/clients.md).
 - Modules can't be loaded; this page lists the module commands that are built in.
-- In a transaction, connection and node commands run after all others, and [a few](consistency.md) are rejected.
+- In a transaction, commands that a node handles locally, such as \`INFO\`, run after all others. [A few](consistency.md#transactions) are rejected there.
 
 The last column describes how individual commands intentionally differ from Redis; edge cases are listed in
 [test/differential/README.md](../../test/differential/README.md).
@@ -132,8 +132,8 @@ XCFGSET orders IDMP-DURATION 600          # OK
 
 ### Counters with bounds
 
-\`INCREX\` from Redis 8.8 returns the new value and the applied increment. If the result would be out of bounds, it changes nothing, or with
-\`SATURATE\` stores the bound. With \`ENX\`, it keeps an existing expiry time.
+\`INCREX\` from Redis 8.8 returns the new value and the applied increment. If the result would be out of bounds, it changes nothing. With \`SATURATE\`, it
+stores the bound instead. With \`ENX\`, it keeps an existing expiry time.
 
 \`\`\`
 INCREX quota BYINT 7 UBOUND 10 EX 60 ENX  # [7 7]
@@ -143,8 +143,9 @@ INCREX quota BYINT 7 UBOUND 10 SATURATE   # [10 3]
 
 ### Other additions
 
-\`AGGREGATE COUNT\` from Redis 8.8 adds the weights of the sets that have a member. As in Valkey, scripts may write \`server\` for \`redis\`, except
-while a library is loading.
+With \`AGGREGATE COUNT\` from Redis 8.8, a member's score in a union or intersection is the sum of the weights of the sets that contain it.
+
+As in Valkey, scripts may write \`server\` instead of \`redis\`. That name is not available while a library is loading.
 
 ## The reported version
 

@@ -16,10 +16,11 @@ You can pass every setting of \`kvorum serve\` as a flag, as an environment vari
 KVORUM_MEMORY=4gb kvorum serve --port 6380 --data-dir ./data
 \`\`\`
 
-A flag overrides a variable, which overrides the
-file, and an empty variable counts as unset. The node validates all settings before it touches its data. If one is invalid, it exits
-with code 1 and prints one line with the setting, its value and the fix. Settings of the whole cluster, such as \`request-step-limit\`, are
-changed with [\`CONFIG SET\`](commands.md) instead. The file can declare their initial values.
+A flag overrides a variable, and a variable overrides the file. An empty variable counts as unset. The node validates all settings before it touches
+its data. If one is invalid, it exits with code 1 and prints one line with the setting, its value and the fix.
+
+Settings of the whole cluster, such as \`request-step-limit\`, are not flags. Change them with [\`CONFIG SET\`](commands.md#parameters-of-config-set). The
+file can declare their initial values.
 
 | flag | variable | default | meaning |
 |---|---|---|---|
@@ -37,9 +38,9 @@ value, and likewise a path with an unexpanded \`~\` or variable. It logs every u
 
 ## Memory
 
-Every node holds all data in memory. \`--memory\` limits the process's [resident memory](memory.md#resident-memory), excluding the Node
-executable, and defaults to the container's limit in a container. Data may fill about half of it, and more if the values are small enough to be
-[packed](memory.md#packed-values). [Size a node](memory.md#size-a-node) gets from your keys to this table, and to the RAM and disk:
+Every node holds all data of its shard in memory. \`--memory\` limits the process's [resident memory](memory.md#resident-memory), excluding the Node
+executable. Data may fill about half of it, and more if the values are small enough to be [packed](memory.md#packed-values). The table shows how much
+fits, and [Size a node](memory.md#size-a-node) works through an example.
 
 | \`--memory\` | any keys and values | packed values | keys with values of 100 bytes |
 |---|---|---|---|
@@ -55,13 +56,18 @@ executable, and defaults to the container's limit in a container. Data may fill 
   [The limit rises](memory.md#the-data-limit) as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
 - If nodes share a machine, give each a \`--memory\`, so that the total fits in the machine. A node logs a warning if \`--memory\` exceeds the
   memory of its machine or container, because the system would kill it before it rejects any write.
-- \`--max-old-space-size\`, on Node's command line or in \`NODE_OPTIONS\`, sets the heap size instead of \`--memory\`. A node does not start if
-  both are specified. Prefer \`--memory\`, which also keeps V8's young generation small. In \`ps\`, the flag appears again with twice the size.
-  That is room for unused parts of V8's pages, not for data. A member that is started with \`--max-heap-size\` or \`--max-old-space-size-percentage\`
-  has no such room, so its leader also counts garbage and unused pages against the limit.
 - Scripts, and commands that add little, such as \`EXPIRE\` and \`XREADGROUP\`, keep running until only a fifth of the heap is left, so
   that clients can still release locks and drain queues.
 - After a few idle seconds, a node releases [most of the memory](memory.md#resident-memory) of deleted keys and of a bulk load. The [changes retained for watchers](limits.md#http-api) are kept.
+
+### Node's heap flags
+
+You can set the heap size with \`--max-old-space-size\`, on Node's command line or in \`NODE_OPTIONS\`. Prefer \`--memory\`, which also keeps V8's young
+generation small. A node does not start if both are specified.
+
+In \`ps\`, \`--max-old-space-size\` appears a second time, with twice the size. That is room for the unused parts of V8's pages, not for data. Avoid
+\`--max-heap-size\` and \`--max-old-space-size-percentage\`, which leave no such room. If a member uses one of them, its leader also counts garbage and
+unused pages against the data limit.
 
 ### Too little memory
 
@@ -97,33 +103,33 @@ different \`--password\` instead: until the last restart, some would accept only
 
 ## Addresses and required secrets
 
-A node on a loopback address, the default, needs no secrets and is reachable only from its own machine. On any other address, including \`0.0.0.0\`
-and \`::\`, it starts only with both a cluster secret **and** a password, or with \`--insecure\`, in which case it logs who has access. Traffic is
-encrypted only with [TLS](../operations/tls.md).
+By default, a node listens on a loopback address. It then needs no secrets, and is reachable only from its own machine. On any other address,
+including \`0.0.0.0\` and \`::\`, it needs both a cluster secret **and** a password. With \`--insecure\`, it starts without them and logs who has access.
+Traffic is encrypted only with [TLS](../operations/tls.md).
 
 For a cluster on several machines, give each node an address that the others can reach. A node logs a warning if its \`--host\` does not match the
 cluster's URLs. A cluster member that binds \`0.0.0.0\` or \`::\` also needs \`--announce\`, the address that redirects send clients to. To join a
 cluster, it needs \`--http-url\` as well, which is its address for the other nodes.
 
-**Set both secrets or neither.** The password protects commands on both ports, and the cluster secret protects RPCs between nodes on the HTTP port.
-With only a password, any process that can reach the HTTP port (on loopback, any local account) can join the cluster and read all data. The node
-warns at startup if only one of the two is set.
+**Set both secrets or neither.** The password protects the commands of Redis and HTTP clients. The cluster secret protects the RPCs between nodes.
+With only a password, any process that can reach the HTTP port can join the cluster and read all data. On loopback, that includes every local account.
+The node warns at startup if only one of the two is set.
 
 A web page can reach a loopback address through its own host name (DNS rebinding). A node without secrets therefore responds with 403 when such
 a page tries to change the cluster, or to [read or write keys](../guides/http.md#users).
 
 ## Signals and logging
 
-| signal | effect |
-|---|---|
-| \`SIGTERM\`, \`SIGINT\` (Ctrl-C) | The node transfers leadership, completes in-flight requests, [may take a snapshot](../operations/production.md#restarts-and-catching-up), and exits with code 0. A second signal at least half a second later makes it exit immediately with code 1 |
-| \`SIGHUP\` (a closed terminal) | Ignored, as in Redis |
+On \`SIGTERM\` or \`SIGINT\` (Ctrl-C), a node transfers leadership and completes the requests in flight. It
+[may take a snapshot](../operations/production.md#restarts-and-catching-up), and then exits with code 0. A second signal at least half a second later
+makes it exit immediately with code 1. Like Redis, a node ignores \`SIGHUP\`, so it survives a closed terminal.
 
 As process 1 of a container, a node can miss a signal in its first second. If that matters, use \`docker run --init\`, or \`init: true\` in a Compose file.
 
-The node logs to standard output. On a terminal it writes text with local timestamps, and otherwise one line of JSON per message, with a
-[numeric level](../operations/monitoring.md#alarms); \`--log-format\` overrides this. A slow log reader or a full disk does not block the node. It
-buffers up to 1 MiB of lines, drops later ones, and then logs how many were dropped.
+The node logs to standard output. On a terminal, it writes text with local timestamps. Elsewhere, it writes one line of JSON per message, with a
+[numeric level](../operations/monitoring.md#alarms). \`--log-format\` overrides this choice.
+
+A slow log reader or a full disk does not block the node. It buffers up to 1 MiB of lines, drops later ones, and then logs how many were dropped.
 
 ## What must be the same on every node
 
@@ -137,9 +143,12 @@ and raise an [alarm](../operations/monitoring.md#alarms) if one differs.
 
 ## Choosing the heartbeat
 
-The election timeout is ten to twenty heartbeats, or 1 to 2 seconds by default. The heartbeat should be longer than the round trip between the
-nodes, and ten heartbeats should be at least three times the slowest disk sync. The default of 100 ms suits nodes in one region, and 300 ms suits
-nodes on two continents. A shorter heartbeat detects a failed machine sooner, but can mistake a busy one for a failed one.
+A follower starts an election after ten to twenty heartbeats without a message from the leader. Where this manual counts in election timeouts, it
+means ten heartbeats, or 1 s by default.
+
+The default heartbeat of 100 ms suits nodes in one region, and 300 ms suits nodes on two continents. The heartbeat should be longer than the round
+trip between the nodes. Ten heartbeats should be at least three times the slowest disk sync. A shorter heartbeat detects a failed machine sooner, but
+can mistake a busy one for a failed one.
 
 To change the heartbeat of a running cluster, restart the nodes one at a time with the new value. The alarm \`settings-differ\` is raised until the
 last one has restarted. [Benchmarks](benchmarks.md#failover) has failover times for different disk and network latencies.

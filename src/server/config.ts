@@ -37,7 +37,7 @@ export interface Config {
   readonly port: number;
   /** TCP port for peers and the HTTP API; 0 takes any free one. */
   readonly httpPort: number;
-  /** The address that both ports are bound to. */
+  /** The address that all ports are bound to. */
   readonly host: string;
   readonly dataDir: string;
   /**
@@ -192,7 +192,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'host',
     argument: '<address>',
     description:
-      'Address that both ports are bound to. Anything but loopback needs --cluster-secret and --password.',
+      'Address that all ports are bound to. Anything but loopback needs --cluster-secret and --password.',
     default: '127.0.0.1',
     read: readHost,
   },
@@ -568,7 +568,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'unknown-outcome',
     argument: '<way>',
     description:
-      'How a client learns that the outcome of its write is unknown after a change of leader: "error" replies -UNKNOWN, "disconnect" closes the connection, which client libraries for Redis understand.',
+      'How a client learns that the outcome of its write is unknown after a change of leader: "error" replies -UNKNOWN, "disconnect" closes the connection, which client libraries for Redis understand. With --standalone or --sentinel-port, the default is "disconnect".',
     default: 'error',
     defaultWith: {
       applies: ({ standalone, sentinelPort }) => standalone || sentinelPort !== null,
