@@ -5,13 +5,13 @@
 import { createHash } from 'node:crypto';
 import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { KeyOrder } from '../watch/key-order.ts';
+import { separatorOf } from '../watch/sorted-keys.ts';
 
 const PLAIN_BYTES_MAX = 2048;
 
 export function cursorBetween(before: string, after: string): string {
-  let same = 0;
-  while (before.charCodeAt(same) === after.charCodeAt(same)) same++;
-  const place = after.slice(0, same + 1);
+  const place = separatorOf(before, after);
+  const same = place.length - 1;
   const plain = `k${Buffer.from(place.slice(0, PLAIN_BYTES_MAX), 'latin1').toString('base64url')}`;
   if (place.length <= PLAIN_BYTES_MAX) return plain;
   return `${plain}.${same}.${hashOf(after.slice(0, same))}.${after.charCodeAt(same)}`;

@@ -5,12 +5,12 @@ import { Harness } from '../../store/testing/harness.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { Turns } from '../http/turns.ts';
 import { KeyOrder } from './key-order.ts';
-import { SortedKeys } from './sorted-keys.ts';
+import { KeyWindow } from './key-window.ts';
 
 const keyOf = (number: number): string => `k${String(number).padStart(5, '0')}`;
 
 /** Returns the first keys from `from` on; null if they are not known. */
-function firstKeys(sorted: Pick<SortedKeys, 'visit'>, from: string, count: number): string[] | null {
+function firstKeys(sorted: Pick<KeyOrder, 'visit'>, from: string, count: number): string[] | null {
   const keys: string[] = [];
   return sorted.visit(from, (key) => keys.push(key) < count) ? keys : null;
 }
@@ -45,9 +45,9 @@ test('a limited set of keys gives the right keys or none, whatever changes while
         const harness = new Harness();
         const model = new Set(initial);
         for (const each of model) harness.run('SET', each, 'v');
-        const sorted = new SortedKeys(from, max);
+        const sorted = new KeyWindow(harness.store, 0, from, max);
         const fill = (buckets: number): void => {
-          for (let left = buckets; left > 0 && !sorted.isComplete; left--) sorted.addBucket(harness.store, 0);
+          for (let left = buckets; left > 0 && !sorted.isComplete; left--) sorted.addBucket();
         };
         for (const [adds, changed, buckets] of steps) {
           fill(buckets);

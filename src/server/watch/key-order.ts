@@ -11,6 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { StoreEvents } from '../engine/store-events.ts';
 import type { Turns } from '../http/turns.ts';
+import { KeyWindow } from './key-window.ts';
 import { SortedKeys } from './sorted-keys.ts';
 
 const UNUSED_MS_MAX = 600_000;
@@ -30,9 +31,9 @@ export class KeyOrder {
   readonly #events: StoreEvents;
   readonly #database: number;
   readonly #turns: Turns;
-  readonly #all = new SortedKeys();
+  readonly #all: SortedKeys;
   /** Exists only while the index is being built. */
-  #window: SortedKeys | null = null;
+  #window: KeyWindow | null = null;
   #windowBuilt: Promise<void> | null = null;
   #building: Promise<void> | null = null;
   #unused: NodeJS.Timeout | null = null;
@@ -42,6 +43,7 @@ export class KeyOrder {
     this.#database = database;
     this.#store = store;
     this.#events = events;
+    this.#all = new SortedKeys(store, database);
   }
 
   /** Estimated memory of the index. */
@@ -79,7 +81,7 @@ export class KeyOrder {
 
   async #build(wanted?: Wanted): Promise<void> {
     if (wanted !== undefined) {
-      this.#window = new SortedKeys(wanted.from, wanted.count + SPARE_KEYS);
+      this.#window = new KeyWindow(this.#store, this.#database, wanted.from, wanted.count + SPARE_KEYS);
       await (this.#windowBuilt = this.#fill(this.#window));
       this.#windowBuilt = null;
     }
@@ -87,11 +89,11 @@ export class KeyOrder {
     this.#window = null;
   }
 
-  async #fill(keys: SortedKeys): Promise<void> {
+  async #fill(keys: SortedKeys | KeyWindow): Promise<void> {
     while (!keys.isComplete)
       await this.#turns.runSlice((hasTime) => {
         (this.#unused ??= this.#follow()).refresh();
-        do keys.addBucket(this.#store, this.#database);
+        do keys.addBucket();
         while (!keys.isComplete && hasTime());
       });
   }

@@ -37,6 +37,8 @@ const LINKED_KEY_BYTES_MAX = 1024;
  */
 const LISTED_MAX = 32;
 const TRIES = 1024;
+/** A bucket with more overflow entries than this is *crowded*. */
+const SEARCHED_MAX = 256;
 
 /** The first entry of each chain. The length is a power of two. */
 type Chains = (HeapEntry | undefined)[];
@@ -86,6 +88,19 @@ export class EntryTable {
     for (const { entry, hash } of this.#overflow.get(bucket)?.values() ?? [])
       if (hasRankIn(hash, from, to)) entries.push(entry);
     return entries;
+  }
+
+  /** Appends the keys that have this hash to `keys`. Slow if their bucket {@link isCrowded}. */
+  collectKeys(hash: number, keys: string[]): void {
+    const chains = this.#chainsOf(hash);
+    for (let each = chains[indexOfHash(hash, chains.length)]; each !== undefined; each = each.next)
+      if (fnv1a(each.key) === hash) keys.push(each.key);
+    for (const each of this.#overflow.get(bucketOf(hash))?.values() ?? [])
+      if (each.hash === hash) keys.push(each.entry.key);
+  }
+
+  isCrowded(bucket: number): boolean {
+    return (this.#overflow.get(bucket)?.size ?? 0) > SEARCHED_MAX;
   }
 
   /**

@@ -35,6 +35,9 @@ const KEY_BYTES_MAX = 1024;
 const TIMERS_TRIED = 4;
 const NO_KEYS = new BucketSizes();
 
+/** Stands for a key wherever it is stored: its hash, or its name if a search by hash would be slow. */
+export type KeyReference = number | string;
+
 /** The keys of one database. The `hash` parameter of its methods must be {@link fnv1a} of the key. */
 export class KeyTable {
   /** The off-heap keys. Null in a store that keeps all keys on the heap. */
@@ -109,6 +112,27 @@ export class KeyTable {
       if ((end === null || packed.isKeyBefore(address, end)) && !packed.isKeyBefore(address, from))
         keys.push(packed.keyAt(address));
     });
+    return keys;
+  }
+
+  referenceTo(key: string): KeyReference {
+    if (key.length > KEY_BYTES_MAX) return key;
+    const hash = fnv1a(key);
+    return this.#heap.isCrowded(bucketOf(hash)) ? key : hash;
+  }
+
+  /** Returns the names among the references, and all current keys that have one of the hashes. */
+  keysOf(references: readonly KeyReference[]): string[] {
+    const keys: string[] = [];
+    const { packed } = this;
+    const addPacked = (address: Address): unknown => packed && keys.push(packed.keyAt(address));
+    for (const reference of references) {
+      if (typeof reference === 'string') keys.push(reference);
+      else {
+        packed?.index.visitByHash(reference, addPacked);
+        if (this.#heapSize > 0) this.#heap.collectKeys(reference, keys);
+      }
+    }
     return keys;
   }
 

@@ -128,6 +128,14 @@ export class PackedIndex {
       if (slots[at + 1] !== 0) visit(slots[at] ?? 0, slots[at + 1] ?? 0);
   }
 
+  visitByHash(hash: number, visit: (address: Address) => void): void {
+    const slots = this.#slotsOf(hash);
+    for (let at = homeOf(hash, slots), left = this.#distanceMax; left >= 0; at = after(at, slots), left--) {
+      if (slots[at + 1] === 0) return;
+      if (slots[at] === hash) visit(slots[at + 1] ?? 0);
+    }
+  }
+
   /** Like `visit`, for the ranks `[from, to)`. */
   visitByRank(
     bucket: number,
