@@ -192,12 +192,12 @@ test('a node can load the packed keys that it has accepted, including its reserv
   expect([fits(886 + 100), fits(1100)]).toEqual([true, false]);
 });
 
-test('long strings that replace values on the heap count as off-heap data', () => {
-  useLargeHeap(630);
+test('long strings that replace values on the heap get the same limit as in an empty node', () => {
+  useLargeHeap(620);
   const capacity = new HeapCapacity();
   capacity.limit(600 * MIB);
-  Object.assign(heap, { count: 2, aliveBytes: 30 * MIB, used: 30 * MIB, outside: 600 * MIB });
-  expect(capacity.limit(600 * MIB) / MIB).toBe(1050);
+  Object.assign(heap, { count: 2, aliveBytes: 20 * MIB, used: 20 * MIB, outside: 600 * MIB });
+  expect(capacity.limit(600 * MIB) / MIB).toBe(1030);
 });
 
 test('leaves room for the objects that members of older releases need for packed keys', () => {
@@ -275,4 +275,16 @@ test('deleting much off-heap data starts one collection, so that writes get its 
   Object.assign(heap, { count: 2, outside: 600 * MIB, started: 0 });
   for (const mib of [600, 450, 450]) capacity.refresh(mib * MIB);
   expect(heap.started).toBe(1);
+});
+
+test('packed keys that replace long strings do not raise the limit, and start a collection', () => {
+  const { capacity, limitAfter } = fullNodeWithHeadroom();
+  capacity.holdsOldValues = () => true;
+  heap.outside = 670 * MIB;
+  const before = limitAfter(30);
+  const used = 100 * MIB;
+  heap.outside += used;
+  capacity.packed = () => ({ counted: used, allocated: used, used, onAllNodes: used, extraOnOlderNodes: 0 });
+  capacity.refresh(670 * MIB);
+  expect([heap.started, limitAfter(30)]).toEqual([1, before]);
 });

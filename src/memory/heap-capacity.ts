@@ -193,6 +193,8 @@ export class HeapCapacity {
   /** Off-heap data that raised the limit at the last measurement: packed keys, and other values. */
   #packedBeyond = 0;
   #outsideBeyond = 0;
+  /** Like `#outsideBeyond`, but 0 if that may be only I/O buffers. */
+  #longValuesBeyond = 0;
   #collectionRequestedAt = -Infinity;
   /** The time of the last burst of allocations by requests, and the data limit before that burst. */
   #burst: { readonly at: number; readonly limit: number } | null = null;
@@ -326,9 +328,11 @@ export class HeapCapacity {
 
   /**
    * Until the next collection, {@link deletedOffHeap} takes the reserve that the writes to a full cache need.
+   * If packed keys replace that data, frequent collections lower the limit in steps that eviction can follow.
    */
   #collectDeleted(counted: number): void {
-    if (this.deletedOffHeap(counted) <= this.reserve * REMEASURE_SHARE) return;
+    const newlyPacked = Math.max(0, this.packed().counted - this.#packedThen);
+    if (this.deletedOffHeap(counted - newlyPacked) <= this.reserve * REMEASURE_SHARE) return;
     if (this.#deletedAfter !== this.#collection) this.#collectionRequestedAt = -Infinity;
     this.#deletedAfter = this.#collection;
     this.#collect();
@@ -337,6 +341,7 @@ export class HeapCapacity {
   #measure(counted: number): void {
     const { count, aliveBytes } = lastCollected();
     const packed = this.packed();
+    const emptyBytes = this.#outsideFree === null ? EMPTY_BYTES.node : EMPTY_BYTES.program;
     this.#mayCountOldValues ||= this.holdsOldValues();
     if (this.#collection !== count) {
       this.#collection = count;
@@ -344,7 +349,9 @@ export class HeapCapacity {
       this.#mayCountOldValues = this.holdsOldValues();
       this.#outside += this.#grown(counted - packed.counted);
       // Data that has replaced other data is no growth. If it is not on the heap, it must be outside.
-      this.#outside = Math.max(this.#outside, counted - packed.counted - aliveBytes);
+      const notOnHeap = counted - packed.counted - aliveBytes;
+      if (notOnHeap > 0)
+        this.#outside = Math.max(this.#outside, this.#outsideAtStart + notOnHeap + emptyBytes);
       this.#countedThen = counted;
       this.#packedThen = packed.counted;
       this.#uncountedThen = this.uncounted();
@@ -369,12 +376,13 @@ export class HeapCapacity {
     const left = hasHeadroom ? Math.max(inHeap, inHeadroom) : inHeap;
     this.#isOutOfPages = left <= 0 && allPages >= this.#heap * PAGES_RESERVE_UP_TO;
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
+    const outsideBeyond = Math.max(0, Math.min(this.#outside - this.#outsideAtStart, free - beyond));
+    // The tolerance is for errors of measurement. What long values have added to the limit goes with them.
+    this.#correction -= Math.max(0, Math.min(this.#correction, this.#longValuesBeyond - outsideBeyond));
+    this.#longValuesBeyond = this.#countedThen - this.#packedThen > aliveBytes ? outsideBeyond : 0;
     const alive = aliveBytes + this.#packedThen - beyond + Math.max(0, this.#outside + beyond - free);
     const estimate = this.#countedThen + this.#smallest - alive;
-    const byCount =
-      this.#smallest +
-      beyond +
-      (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
+    const byCount = this.#smallest + beyond + (this.#outsideFree === null ? 0 : this.#outside) - emptyBytes;
     const measured = hasHeadroom
       ? byCount + this.#correctionFor(estimate + this.#uncountedThen - byCount) - this.uncounted()
       : estimate;
@@ -390,7 +398,7 @@ export class HeapCapacity {
     // The limit falls when packed keys are deleted.
     this.#remeasureBelow = beyond === 0 ? 0 : counted - this.reserve * REMEASURE_SHARE;
     this.#packedBeyond = beyond;
-    this.#outsideBeyond = Math.max(0, Math.min(this.#outside - this.#outsideAtStart, free - beyond));
+    this.#outsideBeyond = outsideBeyond;
   }
 
   /** Moves the correction no further than {@link TOLERANCE} requires. */
