@@ -8,6 +8,7 @@
 import type { EventEmitter } from 'node:events';
 import { toText } from '../store/base/bytes.ts';
 import { LargeArray } from '../store/base/large-array.ts';
+import { LargeMap } from '../store/base/large-map.ts';
 import type { RemovalReason } from '../store/keyspace/listener.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { isString, type StringValue, textOf } from '../store/types/value.ts';
@@ -42,7 +43,7 @@ export class ChangeNotifier {
   /** Keys changed by the write in progress, if `listening`. */
   #changed: string[] = [];
   /** For the same keys, while a watcher needs reasons or previous values. */
-  readonly #replaced = new Map<string, Replaced>();
+  readonly #replaced = new LargeMap<string, Replaced>();
   /** What the store has reported about the next change. */
   #replacing = CREATED;
   /** Whether a batch or transaction is being applied. Notifications are deferred until it is complete. */
@@ -136,7 +137,7 @@ export class ChangeNotifier {
   /** Records the changed keys. The application is notified by the next `deliver`. `cause`: why keys were
    * removed, if the store's own reason does not apply. */
   recordChanges(cause?: RemovalReason): void {
-    const keys = this.#changed.length === 1 ? this.#changed : new Set(this.#changed);
+    const keys = this.#changed.length === 1 ? this.#changed : distinct(this.#changed);
     this.#changed = [];
     const { isWatched } = this;
     for (const key of keys) {
@@ -199,4 +200,11 @@ export class ChangeNotifier {
   #fillOrder(): void {
     if (this.#order !== null) for (const key of allKeys(this.#machine)) this.#order.used(key);
   }
+}
+
+/** One command can change more keys than a `Set` can hold. */
+function distinct(keys: readonly string[]): Iterable<string> {
+  const seen = new LargeMap<string, true>();
+  for (const key of keys) seen.set(key, true);
+  return seen.keys();
 }
