@@ -21,6 +21,8 @@ export interface Source {
   readonly offset: number;
   /** Calls of FLUSHALL and FLUSHDB since its start. */
   readonly flushes?: number;
+  /** Calls of REPLICAOF and SLAVEOF since its start. */
+  readonly roleChanges?: number;
 }
 
 export interface ObservedSource extends Source {
@@ -44,7 +46,7 @@ export function observe(redis: Redis): Promise<ObservedSource[]> {
   return Promise.all(
     redis.primaries.map(async ({ name, node }) => {
       const info = await sectionsOf(node, 'server', 'replication', 'commandstats');
-      const { flushall = 0, flushdb = 0 } = callsIn([info]);
+      const { flushall = 0, flushdb = 0, replicaof = 0, slaveof = 0 } = callsIn([info]);
       return {
         name,
         address: node.name,
@@ -55,13 +57,14 @@ export function observe(redis: Redis): Promise<ObservedSource[]> {
         formerId: info.get('master_replid2') ?? '',
         formerOffset: Number(info.get('second_repl_offset') ?? 0) - 1,
         flushes: flushall + flushdb,
+        roleChanges: replicaof + slaveof,
       };
     }),
   );
 }
 
 export function textOfSources(sources: readonly Source[]): string {
-  return JSON.stringify(sources, ['name', 'runId', 'replicationId', 'offset', 'flushes']);
+  return JSON.stringify(sources, ['name', 'runId', 'replicationId', 'offset', 'flushes', 'roleChanges']);
 }
 
 /** A position in a stream is committed with the data, and so takes precedence. */
@@ -106,10 +109,15 @@ export function whyUnrelated(
 }
 
 /** Returns how much of the source's replication stream the primary has not got. */
-function bytesLacking(primary: ObservedSource, { runId, replicationId, offset }: Source): number {
+function bytesLacking(
+  primary: ObservedSource,
+  { runId, replicationId, offset, roleChanges = Infinity }: Source,
+): number {
   if (replicationId === '') return primary.runId === runId ? 0 : Infinity;
   if (primary.replicationId === replicationId) return offset - primary.offset;
   if (primary.formerId === replicationId) return offset - primary.formerOffset;
+  // As a replica, it may have loaded another data set.
+  if ((primary.roleChanges ?? 0) > roleChanges) return Infinity;
   // A primary takes a new id, without a former one, when it creates or frees its backlog.
   return primary.runId === runId && NO_ID.test(primary.formerId) ? 0 : Infinity;
 }

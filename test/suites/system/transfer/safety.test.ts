@@ -66,6 +66,19 @@ describe.runIf(hasRedis)('an import', () => {
     },
   );
 
+  test('keeps its copy if Redis has replicated another data set and forgotten that history', async () => {
+    const [redis, node, transfer] = await pair(['repl-backlog-ttl 1']);
+    const other = await startRedis();
+    await Promise.all([call(redis, 'SET', 'key', 'ours'), call(other, 'SET', 'key', 'theirs')]);
+    await (await transfer.follow('import')).stop();
+    await call(redis, 'REPLICAOF', '127.0.0.1', String(other.port));
+    await holds(redis, 'key', 'theirs');
+    await call(redis, 'REPLICAOF', 'NO', 'ONE');
+    await untilReplyHas(redis, /repl_backlog_active:0/, 'INFO', 'replication');
+    await expect(transfer.follow('import')).rejects.toThrow('is not the one of the import');
+    expect(await call(node, 'GET', 'key')).toBe('ours');
+  });
+
   test('changes nothing if it cannot replicate, and deletes libraries only with --replace', async () => {
     const [, node, transfer] = await pair([EVENTS, 'user default on nopass ~* &* +@all -psync']);
     await call(node, 'FUNCTION', 'LOAD', library('ours'));
