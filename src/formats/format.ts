@@ -73,7 +73,7 @@ export interface ReaderOptions extends TextOptions {
    */
   readonly check: boolean;
   /** Called for content that can't be imported. Unless it throws, the reader skips that content. */
-  readonly leaveOut: (what: string, offset: number) => void;
+  readonly leaveOut: (what: string, offset: number, key?: string) => void;
   /** Called for additional content that is not data, which is skipped. */
   readonly onExtra?: (what: string) => void;
   /** Called for content that is imported, but may not be what its author meant. */

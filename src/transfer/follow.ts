@@ -13,6 +13,7 @@ import {
   TransferEnded,
   type TransferStatus,
 } from './cluster/copier.ts';
+import { LeftOutKeys } from './cluster/left-out.ts';
 import { runExport } from './export/export.ts';
 import { runImport } from './import/import.ts';
 import { failureOf, labelOf, type RedisTarget } from './redis/node.ts';
@@ -116,9 +117,13 @@ export class Follower {
     this.#lastCopier = copier.name;
     link.onOutage = batchLink.onOutage = (message) => reporter.warn(`${message}; retrying`);
     signal.throwIfAborted();
-    reporter.onLeftOut = () => {
-      reporter.onLeftOut = () => {};
-      void copier.commit([], LEFT_OUT, '').catch(() => {});
+    // Without a full copy, Redis keeps what the import has left out.
+    const leftOut = new LeftOutKeys(status, direction === 'export' && !replaces ? attempt.before : null);
+    let isRecorded = false;
+    reporter.onLeftOut = (subjects) => {
+      if (leftOut.add(subjects) || !isRecorded)
+        void copier.commit([], LEFT_OUT, leftOut.text).catch(() => {});
+      isRecorded = true;
     };
     reporter.watch(() => copier.behindMs?.() ?? null, signal);
     return status;

@@ -1,6 +1,7 @@
 /** Tells the operator about the progress and the problems of a live import or export. */
 import { type LeftOut, recordLeftOut } from '../files/load.ts';
 import { CommandError } from '../common/command-error.ts';
+import type { Subject } from './cluster/left-out.ts';
 
 /** Shows a line to the operator. */
 export type Note = (text: string) => void;
@@ -35,7 +36,7 @@ export class Reporter {
   keys = 0;
   readonly leftOut: LeftOut = { named: [], count: 0 };
   /** Called for each item that is left out. */
-  onLeftOut: () => void = () => {};
+  onLeftOut: (subjects: readonly Subject[]) => void = () => {};
   /** Full copies since the lag was last short. */
   #fullCopies = 0;
   readonly #direction: 'import' | 'export';
@@ -56,14 +57,14 @@ export class Reporter {
     this.note(`warning: ${warning}`);
   }
 
-  /** Throws unless --lossy was passed. */
-  leaveOut(what: string): void {
+  /** Throws unless --lossy was passed. `subjects`: what may differ from now on. */
+  leaveOut(what: string, subjects: readonly Subject[]): void {
     if (!this.#isLossy)
       throw new CommandError(
         `the ${this.#direction} stopped at ${what}; run this command again with --lossy to skip such items`,
       );
     recordLeftOut(this.leftOut, what);
-    this.onLeftOut();
+    this.onLeftOut(subjects);
     const { count, named } = this.leftOut;
     if (count === named.length) this.note(`left out: ${what}`);
   }

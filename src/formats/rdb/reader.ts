@@ -44,7 +44,7 @@ function* commandsFor(piece: Part & Piece, input: Input, reading: ReaderOptions)
   if (small && dump[0] === KIND.string && !reading.check)
     return yield restoreCommand(key, relabelled(dump), deadline, usage);
   const decoded = decode(key, dump);
-  if (decoded.kind === 'foreign') return reading.leaveOut(decoded.what, offset);
+  if (decoded.kind === 'foreign') return reading.leaveOut(decoded.what, offset, key);
   if (decoded.kind === 'corrupt')
     input.corrupt(
       `the value of ${quoted(key)}, of kind ${dump[0]}, from byte ${offset} on`,
@@ -53,7 +53,7 @@ function* commandsFor(piece: Part & Piece, input: Input, reading: ReaderOptions)
   let adding: Iterable<Command> | null = [];
   if (decoded.kind === 'value') {
     const { value, needsReencoding, dropped } = decoded;
-    for (const what of dropped) reading.leaveOut(what, offset);
+    for (const what of dropped) reading.leaveOut(what, offset, key);
     adding =
       small && (isString(value) || value.bytes <= LARGE_IN_MEMORY_BYTES) ? null : addingCommands(key, value);
     if (adding === null) {

@@ -39,7 +39,7 @@ export class ProducerReplay {
     for (const each of name === 'RESTORE' && !this.#isForeign ? restored(args) : [args]) {
       if (!this.#isForeign && recordsContentHash(each)) warn?.(CONTENT_HASH_WARNING, offset);
       const accepted = this.#xnackObjection === null ? each : withoutReleases(each);
-      if (accepted === null) leaveOut(`${described(each)}, which ${this.#xnackObjection}`, offset);
+      if (accepted === null) leaveOut(`${described(each)}, which ${this.#xnackObjection}`, offset, each[1]);
       else yield accepted;
     }
   }

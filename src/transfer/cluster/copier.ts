@@ -18,7 +18,7 @@ const TAKEOVER_MS = 3000;
 // Besides its sources, a copier stores these facts as positions. Their texts must not be numbers.
 /** The name of the last cutover that may finish. */
 export const CONFIRMED_CUTOVER = 'cutover';
-/** Present if --lossy was needed. */
+/** Present if --lossy was needed: see `left-out.ts`. */
 export const LEFT_OUT = 'left out';
 /** Why Redis no longer holds the data set of the transfer; empty if it does again. */
 export const DIVERGED = 'diverged';

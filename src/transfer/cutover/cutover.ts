@@ -9,6 +9,7 @@ import { checkClients } from '../check/clients.ts';
 import { Findings } from '../check/findings.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { LEFT_OUT, positionOf, statusOf, transferCall, type TransferStatus } from '../cluster/copier.ts';
+import { LeftOutKeys } from '../cluster/left-out.ts';
 import { compare, readAgain, type Sides, type Suspect } from '../data/compare.ts';
 import { DataSet } from '../data/data-set.ts';
 import { isByScan } from '../import/lineage.ts';
@@ -87,7 +88,7 @@ class Cutover {
   readonly #name = randomUUID();
   /** The copier of such an import compares all keys itself, while writes are stopped. */
   readonly #isByScan: boolean;
-  #isComplete: boolean;
+  #isComplete = true;
 
   constructor(redis: Redis, options: CutoverOptions, status: TransferStatus) {
     const { link, direction } = options;
@@ -97,7 +98,6 @@ class Cutover {
     const [source, target] = direction === 'import' ? [outside, cluster] : [cluster, outside];
     this.#sides = { source, target, catchUp: () => approach(link, redis, Infinity) };
     this.#isByScan = isByScan(status);
-    this.#isComplete = positionOf(status, LEFT_OUT) === undefined;
   }
 
   async run(): Promise<CutoverResult> {
@@ -128,9 +128,10 @@ class Cutover {
     this.#options.note(`comparing ${formatCount(await sides.source.size())} keys before writes are stopped`);
     const { isComplete, librariesDiffer, suspects } = await compare(sides, () => {});
     const stable = suspects.filter(({ isChanging }) => !isChanging);
-    if (librariesDiffer) this.#rejectDifference('the function libraries differ');
+    const leftOut = new LeftOutKeys(await statusOf(this.#options.link));
+    if (librariesDiffer && !leftOut.has(null)) this.#rejectDifference('the function libraries differ');
     if (!isComplete) this.#rejectDifferentKeys(stable);
-    return isComplete ? stable : [];
+    return isComplete ? stable.filter(({ key }) => !leftOut.has(key)) : [];
   }
 
   #rejectDifferentKeys(keys: readonly Suspect[]): void {
@@ -144,7 +145,7 @@ class Cutover {
   #rejectDifference(difference: string): void {
     const { direction, flags, note } = this.#options;
     const again = direction === 'import' ? '--abandon and --follow' : '--follow --replace';
-    if (this.#isComplete && flags.lossy !== true)
+    if (flags.lossy !== true)
       throw new CommandError(
         `${difference}; see kvorum compare. Write them again at the source, copy everything again with ${again}, or accept that with --cutover --lossy`,
       );

@@ -201,7 +201,8 @@ class Writes {
         throw new CommandError(
           `Redis rejected ${what} (${reply.text}); remove the cause, then run this command again`,
         );
-      if (!this.#leftOut.has(key)) this.#reporter.leaveOut(`${what}, which Redis rejects (${reply.text})`);
+      if (!this.#leftOut.has(key))
+        this.#reporter.leaveOut(`${what}, which Redis rejects (${reply.text})`, [key]);
       this.#leftOut.add(key);
     }
   }

@@ -34,7 +34,7 @@ export async function startExport(attempt: Attempt): Promise<WriteAudit> {
   const audit = new WriteAudit(attempt, counters);
   await audit.reject(changeSinceRecord(status, counters));
   if (kept !== null && (positionOf(kept, LEFT_OUT) !== undefined || positionOf(status, DIVERGED)))
-    reporter.onLeftOut();
+    reporter.onLeftOut([]);
   if (positionOf(status, DIVERGED)) await copier.commit([], DIVERGED, '');
   if (mayBeFenced) for (const warning of await removeFence(redis)) reporter.warn(warning);
   await audit.save();

@@ -95,7 +95,7 @@ export class WriteAudit {
     if (change === null) return;
     const canIgnore = change.startsWith(OTHER_CLIENTS);
     if (canIgnore && flags.lossy === true) {
-      reporter.onLeftOut();
+      reporter.onLeftOut([]);
       return reporter.warn(`${OTHER_CLIENTS}, and the export overwrites what they write`);
     }
     const clients = await applicationsAt(redis, 'all');

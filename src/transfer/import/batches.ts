@@ -8,7 +8,10 @@ import { bySlot } from '../../formats/replay/slots.ts';
 import { inUsualForm, withOneCondition } from '../../formats/replay/usual-forms.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
+import { keyReferences } from '../../store/key-specs.ts';
+import { dataCommandOf } from '../../store/table.ts';
 import type { Copier, Rejection } from '../cluster/copier.ts';
+import type { Subject } from '../cluster/left-out.ts';
 import type { Reporter } from '../reporter.ts';
 
 const BATCH_COMMANDS_MAX = 2000;
@@ -63,7 +66,7 @@ export class Batches {
     this.#producers = new ProducerReplay(true, abilities);
     this.reading = {
       check: false,
-      leaveOut: (what) => reporter.leaveOut(what),
+      leaveOut: (what, _offset, key) => reporter.leaveOut(what, key === undefined ? [] : [key]),
       warn: (warning) => reporter.warn(warning),
     };
   }
@@ -149,7 +152,7 @@ export class Batches {
     const { error, isOfCommand } = rejection;
     const what = `${described(last.args ?? [])} at position ${text}, which the cluster rejects (${error.text})`;
     if (!isOfCommand) throw new CommandError(`the import stopped at ${what}; ${remedyFor(error.code)}`);
-    if (!isAlreadyRecorded(error.text)) this.#session.reporter.leaveOut(what);
+    if (!isAlreadyRecorded(error.text)) this.#session.reporter.leaveOut(what, subjectsOf(last.args ?? []));
     return this.#commit([{ ...last, args: null }]);
   }
 
@@ -182,6 +185,15 @@ function withoutConditions(args: Command): Command {
   const name = args[0]?.toUpperCase();
   if (name === 'HPEXPIREAT') return withOneCondition(args);
   return name === 'SET' && args.length === 4 && /^[nx]x$/i.test(args[3] ?? '') ? args.slice(0, 3) : args;
+}
+
+/** The first argument of an unknown command counts as its key. */
+function subjectsOf(args: Command): readonly Subject[] {
+  if (args[0]?.toUpperCase() === 'FUNCTION') return [null];
+  const command = dataCommandOf(args);
+  return command === undefined
+    ? args.slice(1, 2)
+    : keyReferences(command, args).flatMap(({ position }) => args[position] ?? []);
 }
 
 function remedyFor(code: string): string {

@@ -222,6 +222,26 @@ describe.runIf(hasRedis)('the cutover', () => {
     expect(await call(node, 'GET', 'local')).toBe('2');
   });
 
+  test('accepts differences only in the keys that were left out, in either direction', async () => {
+    const [redis, cluster] = [await startRedis(), await startCluster(1, ['--max-request-bytes', '1mb'])];
+    const node = await cluster.leader();
+    const transfer = new Transfer(redis.url, node);
+    for (const key of ['first', 'second']) {
+      const copier = await transfer.follow('import', '--follow', '--lossy');
+      await send(redis, ['HSET', key, 'field', 'x'.repeat(2 ** 21)], ['SET', 'last', key]);
+      await holds(node, 'last', key);
+      if (key === 'first') await copier.stop();
+    }
+    await call(redis, 'RENAME', 'second', 'renamed');
+    await call(redis, 'EVAL', "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'local', 1)", '0');
+    expect(await transfer.fail('import', '--cutover')).toMatch(/ 1 keys? differs?: "local"/);
+    await call(redis, 'SET', 'local', '1');
+    expect(await transfer.run('import', '--cutover')).toContain('has left out some items');
+    await transfer.follow('export');
+    await transfer.run('export', '--cutover');
+    expect(await call(redis, 'DBSIZE')).toBe(4);
+  });
+
   test('is not undone after a client has followed it, in either direction', async () => {
     const [redis, node, transfer] = await pair();
     await transfer.follow('import');
