@@ -137,7 +137,7 @@ async function hasTransfer(open: () => Promise<ClusterLink>): Promise<boolean> {
 
 /** `--undo --force`, if the cluster can't be asked or has no transfer. */
 async function releaseRedis(target: RedisTarget, flags: LiveFlags): Promise<void> {
-  for (const warning of await removeFenceAt(target)) note(`warning: ${warning}`);
+  await removeFenceAt(target, note);
   print(flags, { undone: true }, [
     'Redis accepts writes, and has none that the cluster has accepted. Make sure that no client uses the cluster',
   ]);

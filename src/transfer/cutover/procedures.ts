@@ -102,13 +102,18 @@ export function exportProcedure(service: Service, context: CutoverContext): Proc
   const { redis } = service;
   const { link, clusterId } = context;
   return {
-    warnings: service.missingReplicas.map(
-      (reason) => `a replica of Redis may lack the last writes (${reason})`,
-    ),
+    warnings: [
+      ...service.missingReplicas.map((reason) => `a replica of Redis may lack the last writes (${reason})`),
+      ...service.missingSentinels.map(
+        (reason) => `a Sentinel can't be asked, and stays suspended if an import has left it so (${reason})`,
+      ),
+    ],
     async drain(name, check) {
       if ((await isPaused(redis, PAUSED_MS)) === true)
         throw new CommandError('Redis is paused, and would accept no writes');
       await requireWritesAccepted(redis);
+      // The start of the export may not have reached them all.
+      for (const sentinel of service.sentinels) if (await sentinel.isSuspended()) await sentinel.resume();
       await transferCall(link, 'CUTOVER', 'BEGIN', name);
       await awaitStatus({ link, check }, ({ firstChange }) => firstChange === null);
       // Otherwise a failover of Redis would lose writes that the cluster has acknowledged.

@@ -32,9 +32,7 @@ export async function undoCutover(
   }
   if (action === 'cancel') await cancelCutover(link, status.cutover);
   if (direction === 'export') return requireNoCutover(link);
-  const warnings = await removeFenceAt(target, () => requireNoCutover(link));
-  for (const warning of warnings) note(`warning: ${warning}`);
-  if (warnings.length > 0) note('warning: the undo may be incomplete; remove these causes, and run it again');
+  await removeFenceAt(target, note, () => requireNoCutover(link));
 }
 
 async function revert(

@@ -36,7 +36,10 @@ export async function startExport(attempt: Attempt): Promise<WriteAudit> {
   if (kept !== null && (positionOf(kept, LEFT_OUT) !== undefined || positionOf(status, DIVERGED)))
     reporter.onLeftOut([]);
   if (positionOf(status, DIVERGED)) await copier.commit([], DIVERGED, '');
-  if (mayBeFenced) for (const warning of await removeFence(redis)) reporter.warn(warning);
+  if (mayBeFenced) {
+    const { warnings, failures } = await removeFence(redis);
+    for (const warning of [...warnings, ...failures]) reporter.warn(warning);
+  }
   await audit.save();
   return audit;
 }

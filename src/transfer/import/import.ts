@@ -49,8 +49,7 @@ async function cancelOrphanedCutovers({
     if (name === '' || name.startsWith(FORCED) || isComparing || ++ticks < ORPHAN_TICKS) continue;
     try {
       if ((await cancelCutover(link, name)) !== 'cancelled') continue;
-      for (const warning of await removeFenceAt(redis.target, () => requireNoCutover(link)))
-        reporter.warn(warning);
+      await removeFenceAt(redis.target, reporter.note, () => requireNoCutover(link));
       reporter.note('a cutover did not finish and was cancelled; Redis accepts writes again');
     } catch (error) {
       reporter.warn(`a cutover did not finish; run kvorum import --undo (${failureOf(error)})`);

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { type Address, CONNECT_MS_MAX, ConnectionLost } from '../../resp-client/address.ts';
+import type { Note } from '../reporter.ts';
 import { isPaused, whyNoPause } from './fence.ts';
 import { failureOf, loginOf, RedisNode, type RedisTarget } from './node.ts';
 import { type Monitor, Redis } from './redis.ts';
@@ -10,6 +11,14 @@ import { Service } from './service.ts';
 
 /** A Sentinel whose subscription was silent during a pause renews it within this time. */
 const RESUBSCRIBE_MS = 300;
+
+/** The parts of a fence that may remain. */
+interface Remains {
+  /** About servers that can't be reached. Their pause ends when they restart. */
+  readonly warnings: readonly string[];
+  /** What stays until the operator acts. A suspension survives the restart of a Sentinel. */
+  readonly failures: readonly string[];
+}
 
 /** Returns the failures. Prefers open connections, because waiting clients may have used up `maxclients`. */
 async function release(
@@ -49,10 +58,10 @@ export function releaseService(
 }
 
 /**
- * Removes the fence of another process. Returns a warning for each part that may remain. `confirm`: called
- * after each slow step, and throws if a new cutover needs the fence.
+ * Removes the fence of another process. `confirm`: called after each slow step, and throws if a new cutover
+ * needs the fence.
  */
-export async function removeFence(redis: Redis, confirm?: () => Promise<void>): Promise<string[]> {
+export async function removeFence(redis: Redis, confirm?: () => Promise<void>): Promise<Remains> {
   await confirm?.();
   // Sentinels announce themselves only to a primary that is not paused.
   await redis.each((node) => node.tryCall('CLIENT', 'UNPAUSE'));
@@ -62,12 +71,29 @@ export async function removeFence(redis: Redis, confirm?: () => Promise<void>): 
   return Service.with(redis, async (service) => {
     await confirm?.();
     const failures = await releaseService(service, service.replicas);
-    return [...failures, ...service.missingReplicas, ...service.missingSentinels].map(warningOf);
+    return {
+      warnings: service.missingReplicas.map(warningOf),
+      failures: [...failures, ...service.missingSentinels].map(warningOf),
+    };
   });
 }
 
-/** Like {@link removeFence}. If the primary is down, lets the named Sentinels replace it. */
-export async function removeFenceAt(target: RedisTarget, confirm?: () => Promise<void>): Promise<string[]> {
+/** Like {@link removeFence}, but prints the warnings, and throws if there are failures. */
+export async function removeFenceAt(
+  target: RedisTarget,
+  note: Note,
+  confirm?: () => Promise<void>,
+): Promise<void> {
+  const { warnings, failures } = await openAndRemoveFence(target, confirm);
+  for (const warning of warnings) note(`warning: ${warning}`);
+  if (failures.length > 0)
+    throw new CommandError(
+      `the writes are back at Redis, but the undo is incomplete, so it may not fail over: ${failures.join('; ')}; remove the cause, and run the undo again`,
+    );
+}
+
+/** If the primary is down, lets the named Sentinels replace it. */
+async function openAndRemoveFence(target: RedisTarget, confirm?: () => Promise<void>): Promise<Remains> {
   const redis = await Redis.openWhenReady(target).catch((error: unknown) => {
     if (error instanceof ConnectionLost) return error;
     throw error;
@@ -82,15 +108,23 @@ export async function removeFenceAt(target: RedisTarget, confirm?: () => Promise
       sentinel.addressesOf('SENTINELS'),
     ]).finally(() => node.close());
     await confirm?.();
-    const failures = await release(
+    const unreached = await release(
       replicas.map((address) => ({ address })),
+      [],
+      target,
+    );
+    const failures = await release(
+      [],
       [named, ...others].map((address) => ({ address, master })),
       target,
     );
-    return [
-      `Redis accepts writes only when Sentinel has replaced its primary (${redis.message})`,
-      ...failures.map(warningOf),
-    ];
+    return {
+      warnings: [
+        `Redis accepts writes only when Sentinel has replaced its primary (${redis.message})`,
+        ...unreached.map(warningOf),
+      ],
+      failures: failures.map(warningOf),
+    };
   }
   throw redis;
 }

@@ -168,6 +168,22 @@ describe.runIf(hasRedis)('the cutover', () => {
     expect(await transfer.fail('import', '--cutover')).toContain('no longer paused');
   });
 
+  test.each(['an undo', 'an export'])(
+    'leaves no Sentinel suspended after %s that first lacked its password',
+    async (way) => {
+      const [{ primary, sentinel }, node] = await Promise.all([startSentinelService(5000), startNode()]);
+      const [transfer, admin] = [new Transfer(primary.url, node), await connectTo(sentinel)];
+      await transfer.follow('import');
+      await transfer.run('import', '--cutover');
+      await admin.call('ACL', 'SETUSER', 'default', '>secret');
+      if (way === 'an export') await transfer.follow('export');
+      else expect(await transfer.fail('import', '--undo')).toMatch(/undo is incomplete.*SENTINEL_AUTH/);
+      await admin.call('ACL', 'SETUSER', 'default', 'nopass');
+      await (way === 'an export' ? transfer.run('export', '--cutover') : transfer.run('import', '--undo'));
+      expect(await settingsOf(sentinel)).toEqual(['5000', '1']);
+    },
+  );
+
   test('can be undone through the Sentinels if both its process and the primary have died', async () => {
     const [service, node] = await Promise.all([startSentinelService(), startNode()]);
     const transfer = new Transfer(service.url, node);
