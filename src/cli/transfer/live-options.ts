@@ -48,7 +48,10 @@ export function withLiveOptions(command: Command): Command {
       ? [
           new Option('--scan', 'like --follow, but with SCAN and keyspace notifications instead of PSYNC'),
           new Option('--check', 'only report what would not work, fit or carry over').conflicts('follow'),
-          new Option('--partial-fence', "with --cutover: continue if replicas or Sentinels can't be reached"),
+          new Option(
+            '--partial-fence',
+            "with --cutover: continue if replicas or Sentinels can't be reached, or CLIENT UNPAUSE is forbidden",
+          ),
           new Option(
             '--force',
             'with --cutover: do not contact Redis, because it is lost or its clients are stopped; with --undo: even if the cluster is lost',

@@ -44,7 +44,7 @@ export class Fence {
     this.gaps = gaps;
   }
 
-  /** Changes nothing. Throws if a failover could get past the fence, unless gaps are allowed. */
+  /** Changes nothing. Unless gaps are allowed, throws if the fence could be bypassed or not be removed. */
   static async plan(service: Service, allowsGaps = false): Promise<Fence> {
     const { redis } = service;
     const [forbidden] = (await redis.each(whyNoPause)).filter((reason) => reason !== null);
@@ -68,7 +68,14 @@ export class Fence {
           `start it or remove it with ${redis.isCluster ? 'CLUSTER FORGET' : 'SENTINEL RESET'}, and run the cutover again; or ${ALLOW_GAPS}`,
       );
     const excluded = service.replicas.filter((_, at) => reasons[at] !== null);
+    const paused = service.servers.filter((node) => !excluded.includes(node));
+    const irreversible = (await Promise.all(paused.map(whyNoUnpause))).filter((reason) => reason !== null);
+    if (!allowsGaps && irreversible.length > 0)
+      throw new CommandError(
+        `${irreversible[0]}; allow this user +client|unpause, or accept that with --partial-fence`,
+      );
     return new Fence(service, sentinels, excluded, [
+      ...irreversible,
       ...unpaused.map(
         (reason) =>
           `a replica of Redis can't be paused, and would accept writes if it were promoted; stop it (${reason})`,
@@ -128,6 +135,17 @@ export async function whyNoPause(node: RedisNode): Promise<string | null> {
   const [reply] = await node.ask([['CLIENT', 'PAUSE', 'never', 'WRITE']]);
   const isForbidden = reply instanceof ReplyError && !/not an integer/.test(reply.text);
   return isForbidden ? `${node.name} rejects CLIENT PAUSE (${reply.text})` : null;
+}
+
+/** Queues the command in a transaction that never runs. Also returns null if transactions are forbidden. */
+async function whyNoUnpause(node: RedisNode): Promise<string | null> {
+  const [discarded] = await node.ask([['DISCARD']]);
+  const canDiscard = discarded instanceof ReplyError && discarded.text.includes('without MULTI');
+  if (!canDiscard || (await node.tryCall('MULTI')) === undefined) return null;
+  const [reply] = await node.ask([['CLIENT', 'UNPAUSE'], ['DISCARD']]);
+  return reply instanceof ReplyError
+    ? `${node.name} rejects CLIENT UNPAUSE (${reply.text}), so a failed cutover or an undo would leave it paused`
+    : null;
 }
 
 /** Whether all primaries hold back a message, as they do a write. Null if that can't be tried. */

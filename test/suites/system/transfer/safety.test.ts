@@ -197,6 +197,18 @@ describe.runIf(hasRedis)('the cutover', () => {
     await holds(node, 'key', '1');
   });
 
+  test('begins no pause that it could not end', async () => {
+    const [redis, , transfer] = await pair(['user default on nopass ~* &* +@all -client|unpause']);
+    const copier = await transfer.follow('import');
+    expect(await transfer.fail('import', '--cutover')).toContain('rejects CLIENT UNPAUSE');
+    expect(copier.err).toContain('rejects CLIENT UNPAUSE');
+    expect(await call(redis, 'ACL', 'SETUSER', 'default', '+@all')).toBe('OK');
+    expect(await call(redis, 'SET', 'key', '1')).toBe('OK');
+    await call(redis, 'CLIENT', 'PAUSE', '100000', 'WRITE');
+    await transfer.run('import', '--check');
+    expect(await tryCall(redis, 'SET', 'key', '2')).toBeUndefined();
+  });
+
   test('is cancelled by the copier if its process dies with Redis paused for good', async () => {
     const [{ url, primary, sentinel }, node] = await Promise.all([startSentinelService(5000), startNode()]);
     const copier = await new Transfer(url, node).follow('import');
