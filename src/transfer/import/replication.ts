@@ -161,16 +161,34 @@ async function sourcesAt(redis: Redis, replicas: readonly Replica[]): Promise<Ob
   });
 }
 
-/** Tells a cutover when everything that has arrived is committed. One with --force has no other evidence. */
-async function confirmCutovers(
-  { copier, signal }: ImportAttempt,
+/** Tells a cutover when the writes before it are committed. One with --force has no other evidence. */
+async function confirmCutovers(attempt: ImportAttempt, replicas: readonly Replica[]): Promise<void> {
+  const { copier, signal } = attempt;
+  for (let confirmed = ''; ; await sleep(IDLE_POLL_MS, null, { signal })) {
+    const { cutover } = copier;
+    if (cutover === '' || cutover === confirmed) continue;
+    await awaitEarlierWrites(attempt, replicas);
+    await copier.commit([], CONFIRMED_CUTOVER, (confirmed = cutover));
+  }
+}
+
+/** Waits until the current offsets of Redis are committed or, since it may be lost, nothing more arrives. */
+async function awaitEarlierWrites(
+  { redis, copier, signal }: ImportAttempt,
   replicas: readonly Replica[],
 ): Promise<void> {
-  for (let [confirmed, idlePolls] = ['', 0]; ; await sleep(IDLE_POLL_MS, null, { signal })) {
-    const { cutover } = copier;
-    const isIdle = copier.isIdle && replicas.every(({ stream }) => stream.isEmpty);
-    idlePolls = isIdle && cutover !== confirmed && cutover !== '' ? idlePolls + 1 : 0;
-    if (idlePolls === 2) await copier.commit([], CONFIRMED_CUTOVER, (confirmed = cutover));
+  let ends: readonly ObservedSource[] = [];
+  for (let [idlePolls, lookupAt] = [0, 0]; idlePolls < 2; ) {
+    if (ends.length === 0 && performance.now() >= lookupAt) {
+      lookupAt = performance.now() + LOOKUP_MS;
+      void redis.withCurrent(observe).then(
+        (sources) => (ends = sources),
+        () => {},
+      );
+    }
+    await sleep(IDLE_POLL_MS, null, { signal });
+    if (replicas.every(({ committed }, at) => committed >= (ends[at]?.offset ?? Infinity))) return;
+    idlePolls = copier.isIdle && replicas.every(({ stream }) => stream.isEmpty) ? idlePolls + 1 : 0;
   }
 }
 

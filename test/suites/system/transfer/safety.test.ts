@@ -228,6 +228,21 @@ describe.runIf(hasRedis)('the cutover', () => {
     expect(await tryCall(redis, 'SET', 'key', '2')).toBeUndefined();
   });
 
+  test('ends with --force although Redis is still written to', async () => {
+    const [redis, node, transfer] = await pair();
+    await transfer.follow('import');
+    const client = await connectTo(redis);
+    const write = () => client.call('EVAL', "for i = 1, 2000 do redis.call('INCR', 'n') end", '0');
+    await write();
+    const { child, ended } = transfer.start('import', '--cutover', '--force');
+    // Each round keeps the copier a few batches behind.
+    for (let written = 2000; child.exitCode === null; await sleep(5))
+      for (const copied = Number(await call(node, 'GET', 'n')); written < copied + 20_000; written += 2000)
+        await write();
+    expect(await ended).toMatchObject({ code: 0, err: '' });
+    expect(await call(node, 'INCR', 'n')).toBeGreaterThan(2000);
+  });
+
   test('is undone with --force if the cluster is lost', async () => {
     const [redis, cluster] = [await startRedis(), await startCluster(1)];
     const transfer = new Transfer(redis.url, await cluster.leader());
