@@ -23,6 +23,7 @@ import { Follower } from '../../transfer/follow.ts';
 import type { Job } from '../../transfer/attempt.ts';
 import { forceCutover, type ForcedResult } from '../../transfer/cutover/force.ts';
 import { undoCutover } from '../../transfer/cutover/undo.ts';
+import { STAGING_PREFIX } from '../../transfer/data/staging-keys.ts';
 import { removeFenceAt } from '../../transfer/redis/release.ts';
 import type { RedisTarget } from '../../transfer/redis/node.ts';
 import { type Direction, phaseOf } from '../../transfer/state-machine.ts';
@@ -148,6 +149,10 @@ async function abandon(direction: Direction, link: ClusterLink, flags: LiveFlags
   await transferCall(link, 'ABANDON', direction);
   if (phaseOf('import', status) === 'cutover')
     note('warning: a cutover had begun, so Redis may be paused; run kvorum import redis://… --undo --force');
+  if (status?.direction === 'export' && status.firstChange !== null)
+    note(
+      `warning: the export had work left, so values at Redis may be old or incomplete; if you keep that data, delete any keys that match ${STAGING_PREFIX}*`,
+    );
   print(flags, { abandoned: status !== null }, [describeAbandoned(status)]);
 }
 

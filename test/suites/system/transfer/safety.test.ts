@@ -333,6 +333,13 @@ describe.runIf(hasRedis)('an export', () => {
     await expectStop(copier, /has emptied/);
   });
 
+  test('names the staging keys if it is abandoned with work left', async () => {
+    const [, node, transfer] = await pair();
+    await (await transfer.follow('export')).stop();
+    await call(node, 'SET', 'key', '1');
+    expect(await transfer.run('export', '--abandon')).toContain('kvorum-export:incomplete:');
+  });
+
   test('waits while Redis has too few replicas', async () => {
     const [redis, node, transfer] = await pair(['min-replicas-to-write 1']);
     await call(node, 'SET', 'key', '1');
