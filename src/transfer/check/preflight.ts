@@ -17,6 +17,7 @@ import type { Redis } from '../redis/redis.ts';
 import { Service } from '../redis/service.ts';
 import { formatCount } from '../reporter.ts';
 import { actionFor } from '../state-machine.ts';
+import { checkBacklog } from './backlog.ts';
 import { checkClients } from './clients.ts';
 import { Findings } from './findings.ts';
 import { checkWayIn, whyNoExport, whyNoReads } from './permissions.ts';
@@ -36,8 +37,6 @@ const OPERATOR_COMMAND =
 /** Memory that a key takes in the cluster besides its bytes, and what Redis takes for it. */
 const EXTRA_KEY_BYTES = 64;
 const FULL_SHARE = 0.9;
-/** The backlog should outlast a restart of this process. */
-const BACKLOG_SECONDS_MIN = 60;
 
 export interface CheckedImport {
   readonly redis: Redis;
@@ -67,7 +66,7 @@ export async function preflight(subject: CheckedImport): Promise<Findings> {
   await found.examine('function libraries', () => checkLibraries(check));
   checkUsage(check);
   for (const name of SETTINGS) await found.examine(`the settings: ${name}`, () => checkSetting(check, name));
-  if (subject.flags.scan !== true) checkReplication(check);
+  if (subject.flags.scan !== true) await checkReplication(check);
   await found.examine('the cutover', () =>
     Service.with(redis, async (service) => {
       await checkClients(service, link, found);
@@ -212,16 +211,8 @@ async function checkSetting({ redis, link, infos, found }: Check, name: string):
     );
 }
 
-function checkReplication({ infos, found }: Check): void {
-  const backlogSeconds = Math.min(
-    ...infos.map(
-      (each) => Number(each.get('repl_backlog_size')) / (1024 * Number(each.get('instantaneous_input_kbps'))),
-    ),
-  );
-  if (backlogSeconds < BACKLOG_SECONDS_MIN)
-    found.warnings.push(
-      `repl-backlog-size holds about ${backlogSeconds.toFixed(1)} s of writes, and a longer interruption restarts the copy; raise it at Redis`,
-    );
+async function checkReplication({ redis, infos, found }: Check): Promise<void> {
+  await found.examine('the replication backlog', () => checkBacklog(redis, infos, found));
   if (infos.some((each) => each.has('min_slaves_good_slaves')))
     found.warnings.push(
       'the import counts towards min-replicas-to-write, although no failover can promote it; raise that setting by one while the import runs, or use --scan',

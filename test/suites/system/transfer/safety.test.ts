@@ -401,6 +401,16 @@ describe.runIf(hasRedis)('a restricted server', () => {
   });
 });
 
+test.runIf(hasRedis)('--check counts only writes towards the backlog', async () => {
+  const [redis, , transfer] = await pair(['repl-backlog-size 16kb']);
+  const client = await connectTo(redis);
+  for (const command of ['EXISTS', 'SET']) {
+    const { child, ended } = transfer.start('import', '--check');
+    for (; child.exitCode === null; await sleep(10)) await client.call(command, 'key', 'x'.repeat(10_000));
+    expect((await ended).out.includes('repl-backlog-size'), command).toBe(command === 'SET');
+  }
+});
+
 test.runIf(hasRedis)('--check tries the login and the kind of client at the cluster', async () => {
   const [redis, { url }] = [
     await startRedis({ config: ['requirepass old', 'user shop on >old', 'min-replicas-to-write 1'] }),
