@@ -5,6 +5,7 @@ import { quoted } from '../../formats/format.ts';
 import { UNKNOWN_COMMAND } from '../../formats/replay/checks.ts';
 import { accepted, fieldsOf, infoOf, itemsOf, ReplyError } from '../../resp-client/replies.ts';
 import { sizeOf } from '../../server/health/alarms.ts';
+import { SECONDS_DEFAULT, SIZE_DEFAULT } from '../../store/types/stream-producers.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { statusOf } from '../cluster/copier.ts';
 import { contentsAtRisk } from '../data/contents-at-risk.ts';
@@ -24,6 +25,8 @@ import { checkWayIn, whyNoExport, whyNoReads } from './permissions.ts';
 
 /** Settings that change what applications see. */
 const SETTINGS: readonly string[] = ['maxmemory-policy', 'notify-keyspace-events'];
+/** Settings for new streams, with the values that the cluster always uses. */
+const STREAM_DEFAULTS = { 'stream-idmp-duration': SECONDS_DEFAULT, 'stream-idmp-maxsize': SIZE_DEFAULT };
 /** Modules that the cluster has built in, and Valkey's script engine. */
 const BUILT_IN_MODULES: readonly string[] = ['rejson', 'json', 'lua'];
 const SUPPORTED_TYPES: ReadonlySet<string> = new Set(
@@ -66,6 +69,7 @@ export async function preflight(subject: CheckedImport): Promise<Findings> {
   await found.examine('function libraries', () => checkLibraries(check));
   checkUsage(check);
   for (const name of SETTINGS) await found.examine(`the settings: ${name}`, () => checkSetting(check, name));
+  await found.examine('the settings: stream-idmp-*', () => checkStreamDefaults(check));
   if (subject.flags.scan !== true) await checkReplication(check);
   await found.examine('the cutover', () =>
     Service.with(redis, async (service) => {
@@ -209,6 +213,16 @@ async function checkSetting({ redis, link, infos, found }: Check, name: string):
     found.warnings.push(
       `${name} is not copied; if applications rely on it, send the cluster CONFIG SET ${name} "${theirs}"`,
     );
+}
+
+/** Redis does not replicate the settings that a new stream gets from these. */
+async function checkStreamDefaults({ redis, found }: Check): Promise<void> {
+  const replies = await redis.each((node) => node.call('CONFIG', 'GET', 'stream-idmp-*'));
+  for (const [name, ours] of Object.entries(STREAM_DEFAULTS))
+    if (replies.some((reply) => Number(fieldsOf(reply).get(name) ?? ours) !== ours))
+      found.warnings.push(
+        `the cluster has no ${name}, so streams that are created from now on would differ; let the applications use XCFGSET, and send Redis CONFIG SET ${name} ${ours}`,
+      );
 }
 
 async function checkReplication({ redis, infos, found }: Check): Promise<void> {

@@ -209,6 +209,21 @@ describe.each(PROGRAMS.filter((program) => present(program, serverVersion(progra
       expect(await kvorum('compare', ...args)).toMatch(/^2 keys are equal/m);
     });
 
+    test('the check names other defaults for streams, and its advice leads to a cutover', async ({
+      skip,
+    }) => {
+      const redis = await startRedis({ program });
+      if ((await call(redis, 'CONFIG', 'SET', 'stream-idmp-duration', '500')) !== 'OK') skip();
+      const args = [redis.url, '--url', `${HOST}:${(await startNode()).port}`];
+      await call(redis, 'XADD', 'old', '*', 'f', 'v');
+      const advice = 'CONFIG SET stream-idmp-duration 100';
+      expect(await kvorum('import', ...args, '--check')).toContain(advice);
+      await write(redis, lines(advice));
+      await follow('import', args);
+      await write(redis, lines('XADD new * f v', 'XCFGSET new IDMP-DURATION 500', 'XADD plain * f v'));
+      expect(await kvorum('import', ...args, '--cutover')).toContain('has all of them');
+    });
+
     test('idempotent producers are exported, or cause a warning', async () => {
       const [redis, node] = [await startRedis({ program }), await startNode()];
       const adds = Array.from({ length: 250 }, (_, at) => `XADD s IDMP p ${at} * f v`.split(' '));
