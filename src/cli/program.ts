@@ -395,7 +395,7 @@ function importCommand(): Command {
       '--unescape-formulas',
       "csv: remove the apostrophe of cells like '=1+1 (default: only in files that kvorum exported)",
     )
-    .option('--lossy', "skip what can't be imported, and list it")
+    .option('--lossy', "skip what can't be imported, and list it; with --cutover, accept differences")
     .option(
       '--torn-end',
       'accept a log (kvlg, resp) whose last record is truncated, as after a crash, and import everything before it',
@@ -424,7 +424,10 @@ function exportCommand(): Command {
     .option('--db <number>', 'only this database, as database 0 (default: all in rdb and resp, otherwise 0)')
     .option('--key <name>', 'csv: write hashes instead of strings, with their keys in a column of this name')
     .option('--delimiter <character>', 'csv: "," ";" "|" or tab (default: tab for .tsv, otherwise ",")')
-    .option('--lossy', "skip what the format can't represent, and list it")
+    .option(
+      '--lossy',
+      "skip what the format or Redis can't hold, and list it; with --follow, also ignore other clients that write to Redis; with --cutover, accept differences",
+    )
     .addOption(jsonOption())
     .action(async (file: string | undefined, options: ExportFlags) => {
       const { exportFrom } = await import('./transfer/verbs.ts');

@@ -1315,7 +1315,7 @@ describe('on disk', () => {
     await using store = await open();
     await writeFile(file, 'SET a 1\nSELECT 1\nSET b 2\n');
     await expect(store.load(file)).rejects.toThrow(
-      'commands.txt has data in the databases 0 (1 commands), 1 (1 commands)',
+      'commands.txt has data in the databases 0 (1 command), 1 (1 command)',
     );
     expect(store.size).toBe(0);
     await writeFile(file, 'SET a 1\nLPUSH a 2\nSET b 2\n');

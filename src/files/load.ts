@@ -29,6 +29,7 @@ import {
   totalOf,
   trailingZerosAt,
 } from './load-source.ts';
+import { counted } from './plurals.ts';
 
 /**
  * Maximum commands in one batch. The limits on commands and bytes keep a batch from delaying other clients of
@@ -295,7 +296,9 @@ async function checkDatabases(
       'INVALID_ARGUMENT',
       `${file} would go into database ${toDatabase ?? 0}, and ${reason}; --to-db <number> selects another`,
     );
-  const list = numbers.map((number) => `${number} (${counts.get(number)} commands)`).join(', ');
+  const list = numbers
+    .map((number) => `${number} (${counted(counts.get(number) ?? 0, 'command')})`)
+    .join(', ');
   throw new StoreError(
     'INVALID_ARGUMENT',
     `${file} has data in the databases ${list}, and ${reason}; kvorum import --db <number> imports one of them, and --db all merges them, keeping the last of any keys with the same name`,

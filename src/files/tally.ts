@@ -1,6 +1,7 @@
 /** Counts the records and keys of an import for its summary, and finds records that repeat a key. */
 import { hash } from 'node:crypto';
 import type { CheckedSource } from './load.ts';
+import { counted } from './plurals.ts';
 import type { ReadCommand } from '../formats/format.ts';
 import { databasesOf } from '../formats/replay/databases.ts';
 import { hasArity } from '../store/arity.ts';
@@ -90,8 +91,4 @@ export class Tally {
     while (hashes[at] !== 0n && hashes[at] !== digest) at = (at + 1) % hashes.length;
     return at;
   }
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }

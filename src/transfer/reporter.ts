@@ -1,5 +1,6 @@
 /** Tells the operator about the progress and the problems of a live import or export. */
 import { type LeftOut, recordLeftOut } from '../files/load.ts';
+import { inflected } from '../files/plurals.ts';
 import { CommandError } from '../common/command-error.ts';
 import type { Subject } from './cluster/left-out.ts';
 
@@ -24,6 +25,10 @@ const COPY_REMEDIES = {
 
 export function formatCount(count: number): string {
   return count.toLocaleString('en-US');
+}
+
+export function formatCounted(count: number, singular: string, plural?: string): string {
+  return `${formatCount(count)} ${inflected(count, singular, plural)}`;
 }
 
 function formatLag(ms: number): string {
@@ -91,15 +96,17 @@ export class Reporter {
       const isNew = lag !== null && (copiedSince !== null || lastLag === Infinity);
       if (!isNew && now - printedAt < (isClose ? 6 : 1) * PRINT_MS) return;
       printedAt = now;
-      if (lag === null) return this.note(`copying: ${formatCount(this.keys)} keys so far`);
+      if (lag === null) return this.note(`copying: ${formatCounted(this.keys, 'key')} so far`);
       const leftOut =
-        this.leftOut.count > 0 ? `; ${formatCount(this.leftOut.count)} items were left out` : '';
+        this.leftOut.count > 0
+          ? `; ${formatCounted(this.leftOut.count, 'item was', 'items were')} left out`
+          : '';
       const following = `following, ${formatLag(lag)} behind${leftOut}`;
       if (copiedSince === null) this.note(following);
       else {
         const hint = this.#direction === 'import' ? '. The cluster is read-only until the cutover' : '';
         this.note(
-          `copied ${formatCount(this.keys)} keys in ${formatLag(now - copiedSince)}; ${following}${hint}`,
+          `copied ${formatCounted(this.keys, 'key')} in ${formatLag(now - copiedSince)}; ${following}${hint}`,
         );
       }
       this.#copyStartedAt = null;

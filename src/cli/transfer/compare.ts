@@ -1,5 +1,6 @@
 /** `kvorum compare`: chooses the sides, and prints the result. */
 import { CommandError } from '../../common/command-error.ts';
+import { inflected } from '../../files/plurals.ts';
 import { quoted } from '../../formats/format.ts';
 import type { ClusterLink } from '../../transfer/cluster/cluster-link.ts';
 import { statusOf } from '../../transfer/cluster/copier.ts';
@@ -7,7 +8,7 @@ import { catchUp, isCopierSilent } from '../../transfer/cutover/catch-up.ts';
 import { compare, type Comparison, readPaused, type Sides } from '../../transfer/data/compare.ts';
 import { DataSet } from '../../transfer/data/data-set.ts';
 import type { Redis } from '../../transfer/redis/redis.ts';
-import { formatCount } from '../../transfer/reporter.ts';
+import { formatCount, formatCounted } from '../../transfer/reporter.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import type { CompareFlags } from './flags.ts';
 import { Progress } from './progress.ts';
@@ -51,8 +52,8 @@ function report(flags: JsonFlag, comparison: Comparison): void {
   const uncompared = left.length - different;
   const summary =
     left.length === 0
-      ? `${formatCount(count)} keys are equal${reread > 0 ? ` (${formatCount(reread)} changed during the comparison and were read again)` : ''}`
-      : `${formatCount(different)} of ${formatCount(count)} keys differ${uncompared > 0 ? `, and ${formatCount(uncompared)} could not be compared` : ''}${isComplete ? '' : '; the comparison stopped there'}`;
+      ? `${formatCounted(count, 'key is', 'keys are')} equal${reread > 0 ? ` (${formatCount(reread)} changed during the comparison and ${inflected(reread, 'was', 'were')} read again)` : ''}`
+      : `${formatCount(different)} of ${formatCounted(count, 'key')} ${inflected(different, 'differs', 'differ')}${uncompared > 0 ? `, and ${formatCount(uncompared)} could not be compared` : ''}${isComplete ? '' : '; the comparison stopped there'}`;
   print(
     flags,
     {

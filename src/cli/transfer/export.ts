@@ -15,6 +15,7 @@ import {
 import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { dumpForExport } from '../../formats/rdb/values.ts';
+import { counted } from '../../files/plurals.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { Progress } from './progress.ts';
@@ -38,8 +39,8 @@ export interface ExportOptions extends JsonFlag {
 
 export async function exportFile(origin: Origin, file: string, options: ExportOptions): Promise<void> {
   const { format, lossy } = options;
-  const counted = encoderOf(format, 0).end().head !== null;
-  if (file === STANDARD && counted)
+  const hasCount = encoderOf(format, 0).end().head !== null;
+  if (file === STANDARD && hasCount)
     throw new CommandError(
       `${format} starts with the number of entries, which is known only at the end; specify a file instead of standard output`,
     );
@@ -84,7 +85,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   if (leftOut.count > 0) note(`left out: ${listOf(leftOut)}`);
   if (others.length > 0)
     note(
-      `left out: ${others.map(([database, size]) => `database ${database} (${size} keys)`).join(', ')}; --db <number> exports another database, and without that flag rdb and resp hold all databases`,
+      `left out: ${others.map(([database, size]) => `database ${database} (${counted(size, 'key')})`).join(', ')}; --db <number> exports another database, and without that flag rdb and resp hold all databases`,
     );
   if (origin.caveat !== null)
     note(`if clients were writing, this is not a point-in-time copy, because ${origin.caveat}`);

@@ -35,7 +35,8 @@ import { CommandError } from '../../common/command-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { type Reply, ReplyError } from '../../resp-client/replies.ts';
 import { Progress } from './progress.ts';
-import { counted, Tally } from '../../files/tally.ts';
+import { counted, inflected } from '../../files/plurals.ts';
+import { Tally } from '../../files/tally.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import { exitAs, onSignals, statusOf, STOP_SIGNALS } from '../shell/signals.ts';
 import { toCommandError } from '../system-error.ts';
@@ -93,7 +94,7 @@ export async function importFile(
     const left = await restoreExpiryTimes(whole, held, (batch) => runBatch(steps, batch, run));
     const error = toCommandError(thrown);
     if (!(error instanceof CommandError)) throw error;
-    const message = `${error.message}; ${run} commands were run before it, and are not undone${left}`;
+    const message = `${error.message}; ${counted(run, 'command was', 'commands were')} run before it, and ${inflected(run, 'is', 'are')} not undone${left}`;
     if (signal === null) throw new CommandError(message, { cause: error });
     note(message);
   } finally {
@@ -104,8 +105,10 @@ export async function importFile(
   const { format, skipped, leftOut, empty, parts } = whole;
   const encoding = parts[0]?.encoding?.toUpperCase();
   print(options, { file, format, encoding, ...tally.counts, commands: run, skipped, empty, leftOut }, [
-    `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${tally.summary}; ${run} commands were run${skipped > 0 ? `, ${skipped} of other databases were not` : ''}`,
-    ...(empty > 0 ? [`${empty} keys without elements were skipped, as Redis skips them`] : []),
+    `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${tally.summary}; ${counted(run, 'command was', 'commands were')} run${skipped > 0 ? `, ${skipped} of other databases ${inflected(skipped, 'was', 'were')} not` : ''}`,
+    ...(empty > 0
+      ? [`${counted(empty, 'key')} without elements ${inflected(empty, 'was', 'were')} skipped, as in Redis`]
+      : []),
     ...(leftOut.count > 0 ? [`left out: ${listOf(leftOut)}`] : []),
   ]);
 }

@@ -235,7 +235,7 @@ test('--torn-end imports a truncated log up to its last complete command or tran
   expect(report).toBe(
     'kvorum: a.aof is corrupt at byte 48 (line 10): expected an argument, found the end of the file, inside what begins at byte 22; everything before byte 22 is intact: kvorum import --torn-end imports that part; nothing was imported',
   );
-  expect(await kvorum('import', log, '--into', store, '--torn-end')).toContain('1 commands were run');
+  expect(await kvorum('import', log, '--into', store, '--torn-end')).toContain('1 command was run');
   expect(await contents()).toEqual({ a: '1' });
 });
 
@@ -247,7 +247,7 @@ test('a new directory gets its final name only when the import is complete', asy
   expect(await kvorum('import', commands, '--into', store)).toContain('store.import.part is open');
   expect(existsSync(store)).toBe(false);
   await other.close();
-  expect(await kvorum('import', commands, '--into', store)).toContain('1 commands were run');
+  expect(await kvorum('import', commands, '--into', store)).toContain('1 command was run');
   expect(readdirSync(folder).toSorted()).toEqual(['commands.txt', 'store']);
   const made = await open(store);
   expect(made.execute(['LRANGE', 'a', 0, -1])).toEqual(['1', '2']);
@@ -257,11 +257,11 @@ test('a new directory gets its final name only when the import is complete', asy
 test('--db imports one database of the file, or merges all', async () => {
   const commands = file('commands.txt', 'SET a 0\nSELECT 3\nSET a 3\nSET b 3\n');
   expect(await kvorum('import', commands, '--into', store)).toContain(
-    'databases 0 (1 commands), 3 (2 commands), and a store of the library has only database 0',
+    'databases 0 (1 command), 3 (2 commands), and a store of the library has only database 0',
   );
   expect(existsSync(store)).toBe(false);
   expect(await kvorum('import', commands, '--into', store, '--db', '0')).toContain(
-    '1 commands were run, 2 of other databases were not',
+    '1 command was run, 2 of other databases were not',
   );
   expect(await contents()).toEqual({ a: '0' });
   await kvorum('import', commands, '--into', store, '--db', 'all');

@@ -16,7 +16,7 @@ import { Fence, isPaused } from '../redis/fence.ts';
 import { failureOf } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
 import { Service } from '../redis/service.ts';
-import { formatCount } from '../reporter.ts';
+import { formatCount, formatCounted } from '../reporter.ts';
 import { actionFor } from '../state-machine.ts';
 import { checkBacklog } from './backlog.ts';
 import { checkClients } from './clients.ts';
@@ -90,8 +90,10 @@ async function begin(subject: CheckedImport): Promise<Check> {
   const [version = '', valkey] = ['redis_version', 'valkey_version'].map((field) => infos[0]?.get(field));
   const product = valkey === undefined ? `Redis ${version}` : `Valkey ${valkey}`;
   const primary = redis.entry.role === 'replica' ? ` at ${redis.name}, the primary of that replica` : '';
-  const servers = redis.isCluster ? `, ${redis.primaries.length} primaries` : primary;
-  found.source = `${product}${servers}, ${formatCount(await DataSet.ofRedis(redis).size())} keys`;
+  const servers = redis.isCluster
+    ? `, ${formatCounted(redis.primaries.length, 'primary', 'primaries')}`
+    : primary;
+  found.source = `${product}${servers}, ${formatCounted(await DataSet.ofRedis(redis).size(), 'key')}`;
   await checkWayIn(redis, version, flags.scan === true, found);
   if (await redis.isResharding()) found.errors.push(RESHARDED);
   return { ...subject, infos, found };
@@ -191,7 +193,7 @@ function checkUsage({ redis, abilities, infos, flags, found }: Check): void {
   const scripts = sumOf(infos, 'number_of_cached_scripts');
   if (scripts > 0)
     found.warnings.push(
-      `${scripts} cached scripts are not copied; clients that do not handle NOSCRIPT need SCRIPT LOAD`,
+      `${formatCounted(scripts, 'cached script is', 'cached scripts are')} not copied; clients that do not handle NOSCRIPT need SCRIPT LOAD`,
     );
   if (
     (redis.isCluster || flags.scan === true) &&

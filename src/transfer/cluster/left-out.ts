@@ -1,4 +1,6 @@
-/** Records the keys of which --lossy has left something out, so that a cutover accepts no other difference. */
+/**
+ * Records the keys of which --lossy has left something out, so that a cutover accepts no other difference.
+ */
 import { hash } from 'node:crypto';
 import { LEFT_OUT, positionOf, type TransferStatus } from './copier.ts';
 

@@ -18,7 +18,7 @@ import { isPaused } from '../redis/fence.ts';
 import { failureOf } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
 import { Service } from '../redis/service.ts';
-import { formatCount } from '../reporter.ts';
+import { formatCounted } from '../reporter.ts';
 import { actionFor, type Direction } from '../state-machine.ts';
 import { catchUp } from './catch-up.ts';
 import { exportProcedure, type Procedure, importProcedure, requireSameRedis } from './procedures.ts';
@@ -125,7 +125,9 @@ class Cutover {
   /** Returns the keys that have to be read again while writes are stopped. */
   async #compare(): Promise<Suspect[]> {
     const sides = this.#sides;
-    this.#options.note(`comparing ${formatCount(await sides.source.size())} keys before writes are stopped`);
+    this.#options.note(
+      `comparing ${formatCounted(await sides.source.size(), 'key')} before writes are stopped`,
+    );
     const { isComplete, librariesDiffer, suspects } = await compare(sides, () => {});
     const stable = suspects.filter(({ isChanging }) => !isChanging);
     const leftOut = new LeftOutKeys(await statusOf(this.#options.link));
@@ -138,7 +140,7 @@ class Cutover {
     const [first] = keys;
     if (first !== undefined)
       this.#rejectDifference(
-        `${formatCount(keys.length)} keys differ: ${quoted(first.key)} in database ${first.database} ${first.difference}`,
+        `${formatCounted(keys.length, 'key differs', 'keys differ')}: ${quoted(first.key)} in database ${first.database} ${first.difference}`,
       );
   }
 

@@ -11,7 +11,7 @@ import { type DataSet, librariesAt } from './data-set.ts';
 import { differences, fingerprintsOf } from './differences.ts';
 import { differenceOf, type Fingerprint } from './fingerprint.ts';
 import { isStagingKey } from './staging-keys.ts';
-import { formatCount, type Note } from '../reporter.ts';
+import { formatCounted, type Note } from '../reporter.ts';
 
 const ROUNDS = 3;
 const ROUNDS_MAX = 16;
@@ -176,7 +176,7 @@ export async function readPaused(
     if (left.length === 0 || !(await sides.source.pauseWrites(ms))) break;
     const end = performance.now() + ms;
     note(
-      `paused the writes of ${sides.source.name} for ${ms} ms to compare ${formatCount(left.length)} keys`,
+      `paused the writes of ${sides.source.name} for ${ms} ms to compare ${formatCounted(left.length, 'key')}`,
     );
     while (left.length > 0 && performance.now() < end) left = await readAgain(sides, left, () => sleep(5));
   }

@@ -5,7 +5,7 @@ import { DIVERGED, positionOf, type TransferStatus } from '../cluster/copier.ts'
 import { contentsAtRisk } from '../data/contents-at-risk.ts';
 import { DataSet } from '../data/data-set.ts';
 import type { Redis } from '../redis/redis.ts';
-import { formatCount } from '../reporter.ts';
+import { formatCount, formatCounted } from '../reporter.ts';
 import { Diverged } from '../state-machine.ts';
 import { Batches, type ImportSession } from './batches.ts';
 import {
@@ -128,7 +128,7 @@ export class Copy {
   async #reject(reason: string | null): Promise<void> {
     if (reason === null || this.#attempt.mayReplace) return;
     const [theirs, ours] = await this.#sizes();
-    const sizes = `Redis has ${theirs < ours ? 'only ' : ''}${formatCount(theirs)} keys and the cluster ${formatCount(ours)}`;
+    const sizes = `Redis has ${theirs < ours ? 'only ' : ''}${formatCounted(theirs, 'key')} and the cluster ${formatCount(ours)}`;
     const keep = this.isComplete
       ? 'keep them with --cutover --force, which loses any later writes at Redis'
       : 'save that incomplete copy first with kvorum export <file>';

@@ -62,7 +62,7 @@ withRedis('multiple databases survive a round trip from an old Redis through a c
     expect(await cli(back.port, 'DEBUG DIGEST')).toBe(await cli(old.port, 'DEBUG DIGEST'));
   }
   expect(await kvorum('export', path('a.json'), '--from', at(leader))).toContain(
-    'left out: database 1 (1 keys), database 2',
+    'left out: database 1 (1 key), database 2',
   );
   expect(await kvorum('export', '-', '--format', 'resp', '--db', '2', '--from', at(leader))).toMatch(
     /^\*3\s+\$3\s+SET\s+\$1\s+b\s/,

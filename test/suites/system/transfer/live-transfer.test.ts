@@ -295,7 +295,7 @@ describe.runIf(hasRedis)('an import', () => {
       /error: Redis holds .* room for 2.0 MiB/,
       /does not have: pfselftest;/,
       /users are not copied: shop;/,
-      /1 cached scripts/,
+      /1 cached script /,
       /CONFIG SET maxmemory-policy "allkeys-lru"/,
     ])
       expect(output).toMatch(expected);
@@ -546,6 +546,6 @@ describe.runIf(hasRedis)('compare', () => {
     const [redis, , transfer] = await pair();
     await counter(redis);
     await transfer.follow('import');
-    expect(await transfer.run('compare')).toMatch(/^1 keys are equal/m);
+    expect(await transfer.run('compare')).toMatch(/^1 key is equal/m);
   });
 });

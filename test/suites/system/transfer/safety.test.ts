@@ -84,7 +84,7 @@ describe.runIf(hasRedis)('an import', () => {
     await call(node, 'FUNCTION', 'LOAD', library('ours'));
     expect(await transfer.fail('import', '--check')).toContain('rejects PSYNC');
     expect(await transfer.fail('import', '--follow', '--replace')).toContain('nothing was imported');
-    expect(await transfer.fail('import', '--scan')).toContain('holds 1 function libraries');
+    expect(await transfer.fail('import', '--scan')).toContain('holds 1 function library');
     expect(await call(node, 'FCALL', 'ours', '0')).toBe(1);
   });
 
@@ -277,7 +277,7 @@ describe.runIf(hasRedis)('the cutover', () => {
     }
     await call(redis, 'RENAME', 'second', 'renamed');
     await call(redis, 'EVAL', "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'local', 1)", '0');
-    expect(await transfer.fail('import', '--cutover')).toMatch(/ 1 keys? differs?: "local"/);
+    expect(await transfer.fail('import', '--cutover')).toMatch(/ 1 key differs: "local"/);
     await call(redis, 'SET', 'local', '1');
     expect(await transfer.run('import', '--cutover')).toContain('has left out some items');
     await transfer.follow('export');

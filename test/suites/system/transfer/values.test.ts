@@ -256,7 +256,7 @@ describe.runIf(hasRedis)('an export', () => {
     expect((await call<string>(leader, 'DUMP', 'list')).slice(0, 4)).toBe('-OOM');
     const args = [redis.url, '--url', `${HOST}:${first!.port}`];
     await follow('export', args);
-    expect(await kvorum('compare', ...args)).toMatch(/^1 keys are equal/m);
+    expect(await kvorum('compare', ...args)).toMatch(/^1 key is equal/m);
     for (const node of [leader, second!]) {
       const client = await connectTo(node);
       void (async () => {
