@@ -14,7 +14,7 @@ const GONE = '1x10 stale';
 const PRESENT = '1x30';
 
 describe.runIf(hasTool('promtool'))('alert rules', () => {
-  test.for<[string, Record<string, string>, string[]]>([
+  test.for<[string, Record<string, string>, string[], string?]>([
     ['healthy clusters', { [up('a')]: PRESENT, [up('b')]: PRESENT }, []],
     ['no target was ever discovered', {}, ['alertname="KvorumNoTargets"']],
     ['the only cluster is gone', { [up('a')]: GONE }, ['alertname="KvorumNoTargets",cluster="a"']],
@@ -33,11 +33,17 @@ describe.runIf(hasTool('promtool'))('alert rules', () => {
       { [up('a')]: PRESENT, 'kvorum_alarm{cluster="a",alarm="transaction-open",level="error"}': PRESENT },
       ['alertname="KvorumTransactionOpen",cluster="a"'],
     ],
-  ])('exactly the expected critical alerts fire: %s', async ([, series, firing]) => {
+    [
+      'a transfer has stopped',
+      { [up('a')]: PRESENT, 'kvorum_alarm{cluster="a",alarm="live-transfer",level="warning"}': PRESENT },
+      ['alertname="KvorumLiveTransfer",cluster="a"'],
+      'warning',
+    ],
+  ])('exactly the expected alerts fire: %s', async ([, series, firing, severity = 'critical']) => {
     const check = {
       expr: 'count by (alertname, cluster, severity) (ALERTS{alertstate="firing"})',
       eval_time: '20m',
-      exp_samples: firing.map((labels) => ({ labels: `{${labels},severity="critical"}`, value: 1 })),
+      exp_samples: firing.map((labels) => ({ labels: `{${labels},severity="${severity}"}`, value: 1 })),
     };
     const leaders = Object.fromEntries(
       ['a', 'b'].map((name) => [`kvorum_has_leader{cluster="${name}"}`, PRESENT]),

@@ -17,4 +17,6 @@ test('status shows a transfer, and its check fails only if the transfer has a pr
     code: 1,
     output: expect.stringMatching(/was emptied.*--follow --replace/),
   });
+  const metrics = await (await fetch(`${urlOf(node)}/metrics`)).text();
+  expect(metrics).toMatch(/^kvorum_alarm\{.*alarm="live-transfer".*\} 1$/m);
 });
