@@ -7,11 +7,14 @@ import { SETTINGS, variableOf } from '../../server/config.ts';
 import { readOne } from '../../server/read-config.ts';
 import { readSecretFile } from '../../server/secret-text.ts';
 import { CommandError } from '../../common/command-error.ts';
+import { note } from '../visible.ts';
 import type { TargetFlags } from './options.ts';
 import type { ClusterUrl } from './urls.ts';
 import type { Credentials } from '../../resp-client/address.ts';
 
 const REDIS_VARIABLE = 'REDISCLI_AUTH';
+const SPACES_ADVICE =
+  'kvorum: the password in --password-file begins or ends with white space; if the login failed, remove it, or use KVORUM_PASSWORD_FILE, which ignores it';
 
 /** A flag overrides the URL, which overrides a variable. */
 export class Login implements Credentials {
@@ -57,7 +60,7 @@ export class Login implements Credentials {
   /** Unlike the `--password` of a node, the password of a user may contain any character. */
   #readPassword(): string | null {
     const { password, passwordFile } = this.#flags;
-    if (passwordFile !== undefined) return passwordIn(passwordFile, this.user);
+    if (passwordFile !== undefined) return passwordIn(passwordFile);
     const variable = process.env[variableOf(SETTINGS.password)];
     const found = password ?? this.#url.password ?? (variable || readOne('password', undefined, process.env));
     // An empty variable logs in a user that has `nopass`.
@@ -65,10 +68,17 @@ export class Login implements Credentials {
   }
 }
 
-/** The file of `default` may be the one that the nodes were started with, so it is read as they read it. */
-function passwordIn(file: string, user: string): string {
+/**
+ * Keeps outer spaces, which ACL SETUSER and Redis allow. They may be a mistake, so a failure mentions them.
+ */
+function passwordIn(file: string): string {
   try {
-    return readSecretFile(file, user !== 'default');
+    const password = readSecretFile(file, true);
+    if (password !== password.trim())
+      process.once('exit', (code) => {
+        if (code !== 0) note(SPACES_ADVICE);
+      });
+    return password;
   } catch (error) {
     throw new CommandError(`--password-file: ${messageOf(error)}`);
   }

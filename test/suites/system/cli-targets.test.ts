@@ -22,6 +22,7 @@ import {
   stopAfterTest,
   suiteCluster,
 } from '../../support/resources.ts';
+import { send } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 import { AS_CA, AS_NODE, issue, saved } from './tls/certificates.ts';
 
@@ -122,6 +123,19 @@ describe('a node with a password and a secret', () => {
     const KVORUM_URL = at(PASSWORD).slice('--url '.length);
     expect((await cli(`locks --url ${node.httpPort}`, { KVORUM_URL })).err).toContain('missing or wrong');
   });
+
+  test.each(['repl PING', 'locks', 'lock job -- true'])(
+    '%s keeps the outer spaces of --password-file, and mentions them only after a failure',
+    async (command) => {
+      await send(node, ['AUTH', PASSWORD], ['ACL', 'SETUSER', 'default', '> sesame ']);
+      const file = join(folder(), 'password');
+      const line = command.replace(/^\w+/, `$& --url ${urlOf(node)} --password-file ${file}`);
+      writeFileSync(file, ' sesame \r\n');
+      expect(await cli(line, {})).toMatchObject({ code: 0, err: '' });
+      writeFileSync(file, `${PASSWORD} \n`);
+      expect((await cli(line, {})).err).toContain('white space');
+    },
+  );
 
   test('needs no credentials for its status at the HTTP port', async () => {
     const env = { KVORUM_PASSWORD_FILE: '/nowhere', KVORUM_CLUSTER_SECRET_FILE: '/nowhere' };
