@@ -136,8 +136,11 @@ export function warningsOf(config: Config): string[] {
       '--cluster-secret: the node accepts two secrets; when every node has the new one, restart all nodes with the new one alone',
     );
   }
-  for (const name of ['clusterSecret', 'password'] as const)
-    warnings.push(...secretWarnings(SETTINGS[name].flag, config[name], config.development));
+  const { clusterSecret, password, development } = config;
+  warnings.push(
+    ...secretWarnings(SETTINGS.clusterSecret.flag, clusterSecret?.split(' ') ?? [], development),
+    ...secretWarnings(SETTINGS.password.flag, password === null ? [] : [password], development),
+  );
   const { httpUrl, join, peers } = config;
   const urls = [httpUrl, join === 'wait' ? null : join, ...(peers ?? []).map(({ url }) => url)];
   const hidden = urls.map((url) => url && loopbackWarning(url, config)).find(Boolean);

@@ -64,6 +64,7 @@ test.each([
   ['bind 127.0.0.1 10.0.0.1\ninsecure yes', { host: '10.0.0.1' }],
   ['requirepass a\nrequirepass ""\ntls-port 0\nslaveof NO ONE', { password: null, tlsPort: null }],
   ['requirepass "#a\\x41"', { password: '#aA' }],
+  ['requirepass "a b"', { password: 'a b' }],
   ['loglevel WARNING\ncluster-enabled no', { logLevel: 'warn', proxy: true }],
 ])('%j gives %j', (text, expected) => {
   expect(load(text).config).toMatchObject(expected);
@@ -91,7 +92,7 @@ test.each([
   ['requirepass=sesame', 'did you mean "requirepass'],
   ['cluster-secrt sesame', 'did you mean "cluster-secret'],
   ['requirepass open sesame', 'one value'],
-  ['requirepass "open sesame"', 'no spaces'],
+  ['requirepass "sesame "', 'ends with a space'],
   ['requirepass "sesame', 'quotes'],
   ['requirepass sesame # old', 'comment'],
   ['password-file sesame', 'ENOENT'],

@@ -140,16 +140,22 @@ function readOrigin(text: string): string | null {
   return url.pathname === '/' && url.search === '' && url.hash === '' ? url.origin : null;
 }
 
-export function readSecret(text: string): string {
+function readSecret(text: string): string {
   // Secrets are sent in an HTTP header, where other characters are not allowed or not safe.
-  if (!/^[\x21-\x7e]+$/.test(text) || text.length > SECRET_CHARS_MAX) {
+  if (!/^[\x20-\x7e]+$/.test(text) || text.length > SECRET_CHARS_MAX) {
     if (text === '') throw new InvalidValue('is empty; generate a secret with: openssl rand -hex 24');
     throw new InvalidValue(
       settingMistake(text) ??
-        `is not usable as a secret; use 1 to ${SECRET_CHARS_MAX} printable ASCII characters, no spaces`,
+        `is not usable as a secret; use 1 to ${SECRET_CHARS_MAX} printable ASCII characters`,
     );
   }
   return text;
+}
+
+/** May contain spaces, but not at its ends, where HTTP headers and secret files lose them. */
+export function readPassword(text: string): string {
+  if (text.includes(' ')) rejectMistake(text);
+  return readSecret(text);
 }
 
 export function readClusterSecret(text: string): string {

@@ -216,9 +216,9 @@ describe('validation of single values', () => {
   });
 
   test('the error for an invalid secret does not contain the secret', () => {
-    const message = rejection({ password: 'has a space' });
+    const message = rejection({ password: 'has an ümlaut' });
     expect(message).toContain('--password: the value is not usable as a secret');
-    expect(message).not.toContain('has a space');
+    expect(message).not.toContain('has an ümlaut');
   });
 });
 
@@ -593,4 +593,9 @@ test('incomplete TLS settings are rejected instead of starting without TLS', () 
   const files = { tlsCert: 'c', tlsKey: 'k', tlsCa: 'a' };
   expect(() => readConfig({ ...files, tlsPort: '7380' }, {})).toThrow('7380 is also --http-port');
   expect(readConfig({ ...files, httpUrl: 'https://a' }, {}).httpPort).toBe(443);
+});
+
+test('a password of several words is one secret, but a comment is not part of it', () => {
+  expect(warningsOf(readConfig({ ...STRONG, password: 'four words are enough' }, {}))).toEqual([]);
+  expect(rejection({}, { KVORUM_PASSWORD: 'sesame # old' })).toContain('ends with a comment');
 });

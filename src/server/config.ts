@@ -12,6 +12,7 @@ import { DATABASES_MAX } from '../store/entry-format.ts';
 import { type HostPort, PORT_MAX } from './addresses.ts';
 import {
   InvalidValue,
+  readPassword,
   readPath,
   readBackupTarget,
   readId,
@@ -19,7 +20,6 @@ import {
   readHostPort,
   readPeers,
   readUrl,
-  readSecret,
   readSentinelName,
   readClusterSecret,
   readSwitch,
@@ -395,7 +395,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     secret: true,
     otherwise:
       'a node without a password admits every client, unless ACL SETUSER has given the user default a password',
-    read: readSecret,
+    read: readPassword,
   },
   resetDefault: {
     flag: 'reset-default',
@@ -553,7 +553,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       "With --sentinel-port: clients must log in there, with this password or as one of the cluster's users.",
     defaultNote: 'none: anyone may look up the addresses of the nodes',
     secret: true,
-    read: readSecret,
+    read: readPassword,
   },
   proxy: {
     flag: 'proxy',

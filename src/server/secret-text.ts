@@ -24,16 +24,15 @@ export function isWrapped(text: string): boolean {
   return FULL_LINE.test(first) && second.length < first.length && /^[a-z\d+/]+=*$/i.test(second);
 }
 
-/** Returns warnings about a setting that holds one secret, or two with a space between them. */
-export function secretWarnings(flag: string, text: string | null, mayBeShort: boolean): string[] {
-  if (text === null) return [];
+/** Returns warnings about the secrets that a setting holds. */
+export function secretWarnings(flag: string, secrets: readonly string[], mayBeShort: boolean): string[] {
   const warnings: string[] = [];
-  if (!mayBeShort && text.split(' ').some((secret) => secret.length < SECRET_CHARS_ADVISED))
+  if (!mayBeShort && secrets.some((secret) => secret.length < SECRET_CHARS_ADVISED))
     warnings.push(
       `--${flag}: a secret of fewer than ${SECRET_CHARS_ADVISED} characters can be guessed; generate one with: openssl rand -hex 24`,
     );
   // Not an error, because the other nodes and the clients may already use the secret with its quotes.
-  if (/^(["']).*\1$/.test(text))
+  if (/^(["']).*\1$/.test(secrets.join(' ')))
     warnings.push(
       `--${flag}: the quotes around the value are part of the secret; if that is not intended, change the secret`,
     );
