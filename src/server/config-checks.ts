@@ -36,7 +36,7 @@ export function checkCombinations(config: Config): void {
   }
   checkTls(config);
   checkSentinel(config);
-  if (!config.clusterEnabled && !config.proxy && config.sentinelPort === null) {
+  if (!config.clusterEnabled && !forwardsRequests(config)) {
     throw new ConfigError(
       '--cluster-enabled no: clients of a single Redis do not follow redirects; do not turn --proxy or --standalone off',
     );
@@ -115,6 +115,10 @@ function checkSentinel(config: Config): void {
     );
 }
 
+function forwardsRequests({ proxy, sentinelPort }: Config): boolean {
+  return proxy || sentinelPort !== null;
+}
+
 function missingSecrets(config: Config): string[] {
   const missing: string[] = [];
   if (config.clusterSecret === null) missing.push(SETTINGS.clusterSecret.flag);
@@ -147,6 +151,10 @@ export function warningsOf(config: Config): string[] {
   if (hidden) warnings.push(hidden);
   const beyond = memoryWarning(config.memory);
   if (beyond !== null) warnings.push(beyond);
+  if (config.relaxedOrder && !forwardsRequests(config))
+    warnings.push(
+      '--relaxed-order: has no effect on a node that redirects clients; add --proxy, or leave it out',
+    );
   if (config.fsync !== 'always') {
     warnings.push(
       `--fsync ${config.fsync}: acknowledged writes can be lost when a majority of the nodes loses power at the same time`,

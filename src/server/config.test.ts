@@ -599,3 +599,10 @@ test('a password of several words is one secret, but a comment is not part of it
   expect(warningsOf(readConfig({ ...STRONG, password: 'four words are enough' }, {}))).toEqual([]);
   expect(rejection({}, { KVORUM_PASSWORD: 'sesame # old' })).toContain('ends with a comment');
 });
+
+test('--relaxed-order causes a warning unless the node forwards requests', () => {
+  const warningsWith = (flags: Flags) => warningsOf(readConfig({ ...flags, relaxedOrder: true }, {}));
+  expect(warningsWith({})).toEqual([expect.stringContaining('add --proxy')]);
+  for (const flags of [{ proxy: 'yes' }, { clusterEnabled: 'no' }, { sentinelPort: '0' }])
+    expect(warningsWith(flags)).toEqual([]);
+});
