@@ -13,7 +13,7 @@ import { VERSION } from '../server/version.ts';
 import { readConfigFile } from '../server/config-file.ts';
 import { adviceOn } from '../server/config-redis.ts';
 import { ConfigError } from '../server/config-values.ts';
-import { readConfig } from '../server/read-config.ts';
+import { readConfig, withVariables } from '../server/read-config.ts';
 import type { DevFlags } from './dev/dev.ts';
 import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
@@ -48,7 +48,7 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
     await kvorum.parseAsync(withReplOptionsFirst(argv));
   } catch (error) {
     if (!(error instanceof ConfigError) && !(error instanceof CommandError)) throw error;
-    note(`kvorum: ${error.message}`);
+    note(`kvorum: ${error instanceof ConfigError ? withVariables(error.message) : error.message}`);
     // The checks of `kvorum shard` count a cluster that does not respond as not checked.
     const isOutage = error instanceof NoResponse && argv[2] !== 'shard';
     process.exitCode = !checks ? 1 : isOutage ? EXIT_NO_RESPONSE : EXIT_UNKNOWN;

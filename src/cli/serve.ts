@@ -11,7 +11,7 @@ import { NodeTls } from '../server/tls/node-tls.ts';
 import { VERSION } from '../server/version.ts';
 import type { HostPort } from '../server/addresses.ts';
 import { warningsOf } from '../server/config-checks.ts';
-import { unknownVariables } from '../server/read-config.ts';
+import { unknownVariables, withVariables } from '../server/read-config.ts';
 import { optimizeSooner } from './compiler-flags.ts';
 import { exit, finishFileOperations } from './exit.ts';
 import { acceptFile } from './serve-file.ts';
@@ -104,7 +104,7 @@ function stopSignal(log: Logger): Promise<NodeJS.Signals> {
 }
 
 function fail(log: Logger, error: unknown): never {
-  if (error instanceof Error && !isBug(error)) note(`kvorum: ${explain(error)}`);
+  if (error instanceof Error && !isBug(error)) note(`kvorum: ${withVariables(explain(error))}`);
   else log.fatal({ err: error }, 'stopping after an unexpected failure');
   end(log, 1);
 }

@@ -139,6 +139,22 @@ function variableIn(environment: Environment, variable: string): string {
   throw new ConfigError(`${variable}: the name of the variable ${settingMistake(garbled)}`);
 }
 
+/** Errors name settings by their flags. Adds the variables that have set those that were not passed. */
+export function withVariables(
+  message: string,
+  { argv, env }: Pick<NodeJS.Process, 'argv' | 'env'> = process,
+): string {
+  const named = new Set(message.match(/--[a-z-]+/g));
+  for (const arg of argv) named.delete(arg.replace(/=.*/s, ''));
+  const sources = [...DIRECTIVES].flatMap(([directive, { flag }]) => {
+    const variable = variableOf({ flag: directive });
+    const text = env[variable] ?? '';
+    const isSource = named.has(`--${flag}`) && text !== '' && !isSetByKubernetes(variable, text);
+    return isSource ? [`${variable} sets --${flag}`] : [];
+  });
+  return sources.length === 0 ? message : `${message} (${sources.join(', ')})`;
+}
+
 /** Returns warnings about `KVORUM_` variables that match no setting and are most likely misspelt. */
 export function unknownVariables(environment: Environment): string[] {
   const spell = (flag: string): string => variableOf({ flag });

@@ -1,6 +1,6 @@
 /** Nodes that start from a configuration file, including the files of a real Redis. */
 import { accessSync, constants, existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { readConfigFile } from '../../../src/server/config-file.ts';
 import { readConfig } from '../../../src/server/read-config.ts';
@@ -229,4 +229,13 @@ test.each([
   ['--prot', /Did you mean --port/],
 ])('the hint for %s', async (flag, hint) => {
   expect((await tryKvorum('serve', flag, '1')).output).toMatch(hint);
+});
+
+test.each([
+  ['serve', /specify --tls-cert, --tls-key \(KVORUM_TLS_CA sets --tls-ca\)\n$/],
+  ['serve --tls-ca=other', /specify --tls-cert, --tls-key\n$/],
+  ['serve --tls-cert kvorum.conf --tls-key kvorum.conf', /ENOENT.*KVORUM_TLS_CA sets/],
+])('the error of %s names a variable only if it applies', async (line, message) => {
+  const options = { cwd: dirname(fileWith('')), env: { KVORUM_TLS_CA: 'missing', KVORUM_PORT: '0' } };
+  expect((await startKvorum(line.split(' '), options).ended).err).toMatch(message);
 });
