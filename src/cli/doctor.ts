@@ -2,9 +2,7 @@
  * `kvorum doctor`: checks a running cluster, or a machine without a node, for conditions that will cause
  * problems later.
  */
-import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
-import { dirname, resolve } from 'node:path';
 import { requestNode, secretHeaders } from '../transport/node-request.ts';
 import type { Config } from '../server/config.ts';
 import { sizeOf } from '../server/health/alarms.ts';
@@ -17,6 +15,7 @@ import { problemsOf } from './alarms.ts';
 import { type ClusterTarget, rejectionOf } from './cluster.ts';
 import { columns } from './columns.ts';
 import { exit } from './exit.ts';
+import { nearestPath } from './nearest-path.ts';
 import type { NodeReport } from './node-report.ts';
 import { queryCluster } from './query-cluster.ts';
 import { counted } from './shard/text.ts';
@@ -52,8 +51,7 @@ export interface Examined {
 
 /** Checks the local machine. If the data directory does not exist, checks its nearest existing ancestor. */
 export async function doctorOfMachine(config: Config, json: boolean): Promise<void> {
-  let dataDir = resolve(config.dataDir);
-  while (!existsSync(dataDir)) dataDir = dirname(dataDir);
+  const dataDir = nearestPath(config.dataDir);
   printFindings(about(dataDir, await examineMachine({ ...config, dataDir }, 0)), json);
   // A probe of a hung --backup-to would keep the process alive.
   await new Promise((flushed) => process.stdout.write('', flushed));

@@ -45,6 +45,8 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
       throw new CommandError(
         `--file is an option of repl; did you mean: kvorum repl ${redactArguments(argv.slice(2))}`,
       );
+    if (/^--config(?:=|$)|^[^-].*\.conf$/.test(argv[2] ?? ''))
+      throw new CommandError('to start a node with a configuration file, run: kvorum serve <file>');
     await kvorum.parseAsync(withReplOptionsFirst(argv));
   } catch (error) {
     if (!(error instanceof ConfigError) && !(error instanceof CommandError)) throw error;
@@ -176,14 +178,21 @@ function doctorCommand(): Command {
         'instead: examine this machine for a node that will keep its data there, with the settings in KVORUM_* variables',
       ).conflicts(['url', 'shard']),
     )
+    .addOption(
+      new Option(
+        '--config <file>',
+        'instead: examine this machine for a node with this configuration file',
+      ).conflicts(['url', 'shard']),
+    )
     .addOption(shardOption())
     .addOption(jsonOption())
-    .action(async (options: ShardOptions & { dataDir?: string }) => {
+    .action(async (options: ShardOptions & { dataDir?: string; config?: string }) => {
       const { doctorOfCluster, doctorOfMachine } = await import('./doctor.ts');
-      const { dataDir, json = false } = options;
-      if (dataDir === undefined)
-        await doctorOfCluster(await clusterTargetOf(options, READ_ONLY), json, options.shard);
-      else await doctorOfMachine(readConfig({ dataDir }, process.env), json);
+      const { dataDir, config, json = false } = options;
+      if (dataDir === undefined && config === undefined)
+        return doctorOfCluster(await clusterTargetOf(options, READ_ONLY), json, options.shard);
+      const file = config === undefined ? undefined : readConfigFile(config);
+      await doctorOfMachine(readConfig(dataDir === undefined ? {} : { dataDir }, process.env, file), json);
     });
   return withTargetOptions(command);
 }

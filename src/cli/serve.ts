@@ -1,9 +1,11 @@
 /** `kvorum serve`: runs one node until a signal stops it. */
+import { statSync } from 'node:fs';
 import { flushCompileCache } from 'node:module';
 import type { Logger } from 'pino';
 
 import { type NodeConfig, withId } from '../server/cluster/auto-id.ts';
 import type { ConfigFile } from '../server/config-file.ts';
+import { ConfigError } from '../server/config-values.ts';
 import type { Config } from '../server/config.ts';
 import { newLogger } from '../server/log.ts';
 import { startServer } from '../server/server.ts';
@@ -14,6 +16,7 @@ import { warningsOf } from '../server/config-checks.ts';
 import { unknownVariables, withVariables } from '../server/read-config.ts';
 import { optimizeSooner } from './compiler-flags.ts';
 import { exit, finishFileOperations } from './exit.ts';
+import { nearestPath } from './nearest-path.ts';
 import { acceptFile } from './serve-file.ts';
 import { notifySystemd } from './systemd.ts';
 import { URL_VARIABLE } from './target/defaults.ts';
@@ -66,6 +69,10 @@ export async function serve(given: Config, file?: ConfigFile): Promise<void> {
 /** `--check`: makes the checks of a start that need neither the ports, the log nor other nodes. */
 export async function checkSettings(config: Config, file?: ConfigFile): Promise<void> {
   const log = newLogger({ ...config, logLevel: 'info', logFormat: 'text' });
+  // Permissions are not checked, because the node may run as another user.
+  const nearest = nearestPath(config.dataDir);
+  if (!statSync(nearest).isDirectory())
+    throw new ConfigError(`--data-dir: ${nearest} is not a directory; choose another path`);
   await NodeTls.open(reviewed(config, file, log), log);
   log.info(file === undefined ? 'the settings are valid' : `${file.path} is valid`);
 }

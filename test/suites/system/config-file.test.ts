@@ -239,3 +239,21 @@ test.each([
   const options = { cwd: dirname(fileWith('')), env: { KVORUM_TLS_CA: 'missing', KVORUM_PORT: '0' } };
   expect((await startKvorum(line.split(' '), options).ended).err).toMatch(message);
 });
+
+test.each(['kvorum.conf', 'kvorum.conf/data'])('--check rejects the data directory %s', async (path) => {
+  expect(await tryKvorum('serve', fileWith(`data-dir ${path}`), '--check')).toEqual({
+    code: 1,
+    output: expect.stringContaining('kvorum.conf is not a directory'),
+  });
+});
+
+test('doctor examines the machine with the settings of a file', async () => {
+  const path = fileWith('data-dir .\nmemory 300mb');
+  const { output } = await tryKvorum('doctor', '--config', path);
+  expect(output).toContain(dirname(path));
+  expect(output).toMatch(/memory .*300/);
+});
+
+test('a file without a command gets a hint', async () => {
+  expect((await tryKvorum('redis.conf')).output).toContain('kvorum serve <file>');
+});
