@@ -52,7 +52,7 @@ export const hotKeyCommands: readonly LocalCommand[] = [
 function start({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const { activity } = port.engine;
   if (activity.hotKeys?.isActive === true) rejectWith('ERR hotkey tracking session already in progress');
-  activity.startHotKeys(optionsOf(args, servedSlots(port)));
+  activity.startHotKeys(optionsOf(args, port));
   reply.ok();
 }
 
@@ -115,7 +115,7 @@ function servedSlots({ proxy, engine }: PortContext): Ranges {
   return proxy ? ALL_SLOTS : engine.store.shard.slots;
 }
 
-function optionsOf(args: readonly string[], served: Ranges): HotKeyOptions {
+function optionsOf(args: readonly string[], port: PortContext): HotKeyOptions {
   if (args.length < 4 || args[2]?.toUpperCase() !== 'METRICS')
     rejectWith('ERR METRICS parameter is required');
   let at = 4 + integerOf(args[3], 1, 2, 'METRICS count must be > 0 and <= 2');
@@ -138,10 +138,12 @@ function optionsOf(args: readonly string[], served: Ranges): HotKeyOptions {
         options.ratio = integerOf(value, 1, RATIO_MAX, 'SAMPLE ratio must be positive');
         break;
       case 'SLOTS': {
+        if (!port.settings.clusterEnabled)
+          rejectWith('ERR SLOTS parameter cannot be used in non-cluster mode');
         if (options.slots !== null) rejectWith('ERR SLOTS parameter already specified');
         const count = integerOf(value, 1, SLOTS, `SLOTS count must be between 1 and ${SLOTS}`);
         if (at + count > args.length) rejectWith('ERR not enough slot numbers provided');
-        options.slots = slotsOf(args.slice(at, (at += count)), served);
+        options.slots = slotsOf(args.slice(at, (at += count)), servedSlots(port));
         break;
       }
       default:

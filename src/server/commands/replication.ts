@@ -3,6 +3,7 @@ import { NOT_AN_INTEGER, rejectWith } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import { NOTHING } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
+import { CLUSTER_DISABLED } from '../hidden-cluster.ts';
 import { portFor } from '../status.ts';
 import type { LocalCommand, ClientConnection, PortContext, ReplicaRequest } from './context.ts';
 import { localCommands } from './container.ts';
@@ -98,7 +99,11 @@ export const replicationCommands: readonly LocalCommand[] = [
       differs: NOTHING,
       since: '3.0.0',
       complexity: 'O(1)',
-      run: (_session, _args, reply) => reply.ok(),
+      run({ port }, _args, reply) {
+        // READONLY and READWRITE have an effect without cluster mode, so they still work, as in Valkey.
+        if (!port.settings.clusterEnabled) rejectWith(CLUSTER_DISABLED);
+        reply.ok();
+      },
     },
   ]),
 ];

@@ -8,7 +8,7 @@ import { hasTool } from '../../support/tools.ts';
 import { kvorum, tryKvorum } from '../../support/processes.ts';
 import { startRedis } from '../../support/redis-process.ts';
 import { folder, suiteCluster } from '../../support/resources.ts';
-import { call, lines, send } from '../../support/resp-client.ts';
+import { call, lines, plain, send } from '../../support/resp-client.ts';
 
 const FLAGS = ['--cluster-enabled', 'no'];
 const DATA = { a: '1', b: '2', c: '3' };
@@ -31,6 +31,7 @@ test.runIf(hasTool('redis-server'))(
       'CLUSTER NODES',
       'CLUSTER SHARDS',
       'CLUSTER INFO',
+      'ASKING',
       'INFO cluster',
       'CONFIG GET cluster-enabled',
       'MSET a 1 b 2 c 3',
@@ -40,6 +41,15 @@ test.runIf(hasTool('redis-server'))(
     await kvorum('compare', redis.url, '--url', `:${(await cluster.follower()).port}`);
   },
 );
+
+test('HOTKEYS takes no slots, but a connection can still choose to read from a follower', async () => {
+  const requests = lines('HOTKEYS START METRICS 1 CPU SLOTS 1 5', 'READONLY', 'READWRITE');
+  expect((await send(await cluster.follower(), ...requests)).map(plain)).toEqual([
+    expect.stringContaining('non-cluster mode'),
+    'OK',
+    'OK',
+  ]);
+});
 
 test("kvorum's commands find the other port of a follower", async () => {
   const node = await cluster.follower();
