@@ -5,8 +5,8 @@
  * files from these, except a node's secrets, key and `kvorum.conf`, which are written only if they are
  * missing. All files are prepared in memory, so invalid input or a failure of openssl changes nothing.
  */
-import { randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
+import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { messageOf } from '../../backup/errors.ts';
 import { CommandError } from '../../common/command-error.ts';
@@ -38,6 +38,8 @@ export interface InitFlags extends JsonFlag {
 const PLAN_FILE = 'operator/cluster.json';
 const SECRETS = ['password', 'cluster-secret'];
 const SECRET_BYTES = 24;
+/** These hold no secret, and are copied to programs that run as other users. */
+const PUBLIC_FILE = /\.crt$|\/haproxy\.cfg$/;
 /** Clients use these names for a load balancer on their own machine, or for an SSH tunnel. */
 const LOOPBACK_NAMES = ['localhost', '127.0.0.1'];
 
@@ -54,12 +56,22 @@ class Output {
     return this.#pending.has(name) || existsSync(join(this.dir, name));
   }
 
-  get(name: string): string {
+  /** `parse` throws if the content is corrupt. */
+  get(name: string, parse?: (text: string) => unknown): string {
     const path = join(this.dir, name);
-    if (this.has(name)) return this.#pending.get(name) ?? readFileSync(path, 'utf8');
-    throw new CommandError(
-      `${path} is missing; specify with --dir the complete directory that kvorum init wrote`,
-    );
+    if (!this.has(name))
+      throw new CommandError(
+        `${path} is missing; specify with --dir the complete directory that kvorum init wrote`,
+      );
+    const text = this.#pending.get(name) ?? readFileSync(path, 'utf8');
+    const remedy = name.startsWith('operator/') ? 'restore it from a copy' : 'delete it to get a new one';
+    if (text.trim() === '') throw new CommandError(`${path} is empty; ${remedy}`);
+    try {
+      parse?.(text);
+    } catch {
+      throw new CommandError(`${path} is corrupt; ${remedy}`);
+    }
+    return text;
   }
 
   set(name: string, text: string): void {
@@ -71,6 +83,7 @@ class Output {
       const path = join(this.dir, name);
       mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
       await replaceFile(path, [Buffer.from(text)]);
+      if (PUBLIC_FILE.test(name)) chmodSync(path, 0o644);
     }
   }
 }
@@ -150,12 +163,14 @@ function withMachines(output: Output, known: readonly Machine[], addresses: read
 
 function addNodeFiles(output: Output, plan: Plan, node: Machine, action: Action): void {
   const { name, host } = node;
-  const authority = { cert: output.get('operator/ca.crt'), key: output.get('operator/ca.key') };
+  const cert = output.get('operator/ca.crt', (text) => new X509Certificate(text));
+  const authority = { cert, key: output.get('operator/ca.key') };
   const needsKey = !output.has(`${name}/node.key`);
   if (needsKey) output.set(`${name}/node.key`, newKey());
   if (needsKey || action === 'renew') {
     const hosts = [host, ...plan.tlsNames, ...LOOPBACK_NAMES];
-    output.set(`${name}/node.crt`, nodeCertificate(authority, output.get(`${name}/node.key`), name, hosts));
+    const key = output.get(`${name}/node.key`, createPrivateKey);
+    output.set(`${name}/node.crt`, nodeCertificate(authority, key, name, hosts));
   }
   if (!output.has(`${name}/kvorum.conf`)) output.set(`${name}/kvorum.conf`, settingsOf(output, plan));
   for (const secret of SECRETS)

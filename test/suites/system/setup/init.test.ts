@@ -38,7 +38,7 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     const { dir, init } = newDirectory();
     await init('LocalHost 127.0.0.2 [::1] --port 7000');
     for (const name of ['', ...Object.keys(filesIn(dir))])
-      expect(statSync(join(dir, name)).mode & 0o077, name).toBe(0);
+      expect(statSync(join(dir, name)).mode & 0o077, name).toBe(/\.(?:crt|cfg)$/.test(name) ? 0o044 : 0);
     for (const node of ['n1', 'n2', 'n3']) {
       const file = join(dir, node, 'kvorum.conf');
       writeFileSync(file, readFileSync(file, 'utf8').replace('/etc/kvorum/', ''));
@@ -60,6 +60,17 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     const [cert, key] = [join(dir, 'operator/ca.crt'), join(dir, 'operator/ca.key')];
     await run('openssl', ['req', '-x509', '-key', key, '-subj', '/CN=old', '-days', '5', '-out', cert]);
     await expect(init('--renew')).rejects.toThrow(/ca.crt is valid only until/);
+  });
+
+  test.each([
+    ['n1/node.key', '', 'is empty; delete it'],
+    ['n1/node.key', '-----BEGIN', 'is corrupt; delete it'],
+    ['operator/ca.crt', '-----BEGIN', 'is corrupt; restore it'],
+  ])('names the file %s if it holds only %j', async (name, content, message) => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    writeFileSync(join(dir, name), content);
+    await expect(init('--renew')).rejects.toThrow(`${name} ${message}`);
   });
 
   test('writes settings that can be checked before they are installed', async () => {
