@@ -14,6 +14,14 @@ fail() {
   exit 1
 }
 
+# Checks the settings in the directory $1 as the user $2, unless they depend on variables that systemd loads.
+check() {
+  if grep -qs '^ *KVORUM_' "$1/kvorum.env" /etc/kvorum/kvorum.env; then return; fi
+  file=$(realpath "$1")/kvorum.conf
+  (cd / && runuser -u "$2" -- env -i PATH="$PATH" kvorum serve "$file" --check) ||
+    fail "the node would not start with the files in $1; correct them, and run this script again"
+}
+
 new_cluster=false
 archive=
 for argument; do
@@ -44,6 +52,9 @@ else
   ln -sf /opt/kvorum/bin/kvorum /usr/local/bin/kvorum
 fi
 
+# Damaged files must not replace those of a working node.
+check "$folder" root >/dev/null
+
 if getent group kvorum >/dev/null; then group=--gid=kvorum; else group=--user-group; fi
 id kvorum >/dev/null 2>&1 || useradd --system "$group" --shell /usr/sbin/nologin kvorum
 install -d -o kvorum -g kvorum -m 700 /var/lib/kvorum
@@ -65,6 +76,7 @@ for file in password cluster-secret kvorum.conf kvorum.env; do
   [ -e "/etc/kvorum/$file" ] || install -g kvorum -m 640 "$folder/$file" /etc/kvorum/
   cmp -s "$folder/$file" "/etc/kvorum/$file" || echo "/etc/kvorum/$file is kept, but differs from $folder/$file."
 done
+check /etc/kvorum kvorum
 install -m 644 "$folder/kvorum.service" /etc/systemd/system/
 systemctl daemon-reload
 systemctl enable kvorum

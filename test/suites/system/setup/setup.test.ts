@@ -94,6 +94,14 @@ test.runIf(['openssl', 'redis-cli', 'haproxy'].every(hasTool) && canSimulateMach
     await type(`scp -r cluster/n1 ${second}:`);
     await expect(at(second).run('sh n1/install.sh')).rejects.toThrow('belongs to another node');
 
+    // Invalid files are reported, both in the folder and among those that the script keeps.
+    await expect(at(third).run(': >n3/node.key; sh n3/install.sh')).rejects.toThrow('has no private key');
+    await at(third).run('test -s /etc/kvorum/node.key');
+    await expect(at(second).run('chmod g-r /etc/kvorum/password; sh n2/install.sh')).rejects.toThrow(
+      'EACCES',
+    );
+    await at(second).run('chmod g+r /etc/kvorum/password');
+
     const pid = await at(first).run('cat /run/kvorum.pid');
     await follow('Renew certificates');
     await eventually(`openssl s_client -connect ${first}:6380`).toContain(
