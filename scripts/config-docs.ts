@@ -78,7 +78,8 @@ unused pages against the data limit.
 
 ## Secrets
 
-A secret or password consists of up to 512 printable ASCII characters, without spaces. Generate each with \`openssl rand -hex 24\`. The node and
+A secret or password consists of up to 512 printable ASCII characters. Only a password may contain spaces, and not at its start or end.
+Generate each with \`openssl rand -hex 24\`. The node and
 \`kvorum doctor\` warn if one is shorter than 16 characters or enclosed in quotes, which count as part of it.
 
 Command lines are visible in the process list, so pass secrets in the environment or in files.
