@@ -231,6 +231,7 @@ export class Shards {
     this.isSharded = own.hasOthers;
     if (own.state === null || this.#stopped) return;
     node.memory.sources = Math.max(1, own.state.shards.length);
+    this.#logDroppedEvents();
     this.remoteShards.update();
     this.#mover.wake();
     this.clients?.slotsChanged();
@@ -244,6 +245,16 @@ export class Shards {
       this.common.poll();
       this.#mover.wake();
     });
+  }
+
+  #logDroppedEvents(): void {
+    const { withheld } = this.own;
+    if (withheld.dropped === 0) return;
+    this.node.logger.warn(
+      { events: withheld.dropped },
+      'subscribers may miss keyspace events: too many keys expired or were evicted during a migration; move fewer slots at a time',
+    );
+    withheld.dropped = 0;
   }
 
   /**

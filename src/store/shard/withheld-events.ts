@@ -37,6 +37,8 @@ export class WithheldEvents {
    * number is always 1.
    */
   readonly list: Changes = new Changes();
+  /** The number of dropped events that the node has yet to log. Not part of the replicated state. */
+  dropped = 0;
 
   /**
    * Drops the event if the list is full. Evictions may use only half of the capacity, to leave space for
@@ -44,8 +46,9 @@ export class WithheldEvents {
    */
   add(database: number, key: string, name: string): void {
     const bytesMax = name === 'evicted' ? CHANGES_BYTES_MAX / 2 : CHANGES_BYTES_MAX;
-    if (Object.hasOwn(CLASSES, name) && this.list.bytes < bytesMax)
-      this.list.record(database, `${name} ${key}`, 1);
+    if (!Object.hasOwn(CLASSES, name)) return;
+    if (this.list.bytes < bytesMax) this.list.record(database, `${name} ${key}`, 1);
+    else this.dropped++;
   }
 
   of(database: number, key: string): WithheldEvent[] {

@@ -1,10 +1,11 @@
 /** Tests that a proxy behaves like a single server. All times are virtual. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { NODE_CLIENT } from '../../../src/server/engine/request.ts';
 import { KEY_BYTES, KEY_MEMORY_BYTES_MAX } from '../../../src/server/transactions/key-memory.ts';
 import { noReply } from '../../../src/store/reply.ts';
 import { SESSIONS_MAX } from '../../../src/store/replicated/exactly-once.ts';
 import { sha1 } from '../../../src/store/scripts/sha1.ts';
+import { CHANGES_BYTES_MAX } from '../../../src/store/shard/changes.ts';
 import { callOf } from '../../../src/store/table.ts';
 import { type RequestFactory, command, transaction } from './caller.ts';
 import { HIGH, LOW, runScripted, runSharded, UPPER_HALF } from './scripted.ts';
@@ -361,3 +362,15 @@ describe('sessions', () => {
       expect(await story.send('main', ...writes)).toEqual([2, 2, error('NOSESSION')]);
     }));
 });
+
+test('a node warns once of the keyspace events that a migration had no space for', () =>
+  runScripted(2, async (story) => {
+    await story.addShards();
+    const { store, logger } = story.node('s2').shards.node;
+    const warn = vi.spyOn(logger, 'warn');
+    const long = 'x'.repeat(CHANGES_BYTES_MAX / 2);
+    for (const key of [long, 'a', 'b']) store.shard.withheld.add(0, key, 'evicted');
+    store.shard.withheld.forget(0, long);
+    await story.move(UPPER_HALF, 's2');
+    expect(warn.mock.calls).toEqual([[{ events: 2 }, expect.stringContaining('keyspace events')]]);
+  }));
