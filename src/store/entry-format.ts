@@ -106,6 +106,8 @@ export const FORMAT_OF = {
   leaderSplitsGroups: 10,
   /** An idempotent write whose key may have been evicted is rejected. */
   idempotencyHorizon: 10,
+  /** A shard does not reopen a session whose writes it may have forgotten. */
+  sessionHorizon: 10,
   /** No charge depends on how a value is stored, and work that every node skips is not charged. */
   layoutIndependentCharges: 10,
   /** A script needs the read permission for the TTLs of hash fields. */

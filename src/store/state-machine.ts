@@ -42,6 +42,7 @@ import { IMPORT_TIME, type StoreContext, type Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
+import { raiseSessionHorizon } from './slots/state.ts';
 import { invariant } from './base/invariant.ts';
 import { UNSETTLED } from './keyspace/keyspace.ts';
 import { type WaitingCall, WaitingCalls } from './waiting-calls.ts';
@@ -193,9 +194,11 @@ export class StateMachine extends StoreState {
     transfer.passTime(this.logTime);
     if (state !== null) {
       state.hasForgotten ||= this.once.hasEvicted;
+      raiseSessionHorizon(state, this.once.forgottenId, this.format);
       this.logTime = Math.max(this.logTime, state.time);
     }
     this.once.hasEvicted = false;
+    this.once.forgottenId = 0;
   }
 
   /**

@@ -20,12 +20,12 @@ export class LruTable<Key, Value> {
    * deletion, because an idle iterator keeps the map's earlier hash tables alive.
    */
   #oldest: MapIterator<Key> | null = null;
-  /** Set when an entry is evicted. */
-  hasEvicted = false;
+  readonly #onEvicted: ((key: Key, value: Value) => void) | undefined;
 
-  constructor(entriesMax: number, bytesMax: number) {
+  constructor(entriesMax: number, bytesMax: number, onEvicted?: (key: Key, value: Value) => void) {
     this.#entriesMax = entriesMax;
     this.#bytesMax = bytesMax;
+    this.#onEvicted = onEvicted;
   }
 
   get size(): number {
@@ -82,7 +82,7 @@ export class LruTable<Key, Value> {
     const value = this.peek(key) as Value;
     this.delete(key);
     this.#oldest = oldest;
-    this.hasEvicted = true;
+    this.#onEvicted?.(key, value);
     return value;
   }
 

@@ -41,7 +41,12 @@ import {
   applyCommon,
 } from '../migration/membership.ts';
 import { without } from '../slots/ranges.ts';
-import { type IncomingMigration, type Migration, type ShardRecord } from '../slots/state.ts';
+import {
+  type IncomingMigration,
+  type Migration,
+  raiseSessionHorizon,
+  type ShardRecord,
+} from '../slots/state.ts';
 import { internalCommand } from './rows.ts';
 
 /** Stored in log entries since log format 7; `fence`, `withdraw` and `leases` since format 8. */
@@ -111,7 +116,9 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
       // A session's ID is the number of the write that opened it. This shard may later become the first
       // shard, which issues session IDs, so its write counter must not be below any ID in use.
       databases.writeNumber = Math.max(databases.writeNumber, change.id);
-      if (context.once.facts(change.id, null) === null) context.once.open(change.id, change.owner);
+      raiseSessionHorizon(state, context.once.forgottenId, context.format);
+      if (change.id > (state.sessionHorizon ?? 0) && context.once.facts(change.id, null) === null)
+        context.once.open(change.id, change.owner);
       return shard.recordChange('session', String(change.id));
     case 'sessionsUsed':
       return context.format >= FORMAT_OF.sessionUseAcrossShards ? context.once.touch(change.ids) : undefined;

@@ -24,6 +24,7 @@ import {
   type EndedMigration,
   FIRST_POSITION,
   type Migration,
+  raiseSessionHorizon,
   type ShardState,
 } from '../slots/state.ts';
 import { countRemoved, deliver } from '../shard/withheld-events.ts';
@@ -221,6 +222,7 @@ function accept(context: Context, state: ShardState, arrival: IncomingMigration,
   countRemoved(arrival, events, 1);
   shard.update();
   deliver(databases, events);
+  raiseSessionHorizon(state, handover.sessionHorizon ?? 0, format);
   if (handover.sessions === null) return;
   // Keep only the sessions that the source still has. It has evicted the others, so it is unknown which of
   // their writes it applied.

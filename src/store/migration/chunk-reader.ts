@@ -258,5 +258,6 @@ function cutoverOf(source: Source, epoch: number): Cutover {
     time,
     databases: databases.all.flatMap(({ database, removals }) => (removals.some(Boolean) ? [database] : [])),
     sessions: shard.state?.hasForgotten === true ? once.sessionIds() : null,
+    sessionHorizon: shard.state?.sessionHorizon,
   };
 }

@@ -22,6 +22,8 @@ export interface Cutover {
   readonly databases: readonly number[];
   /** The ids of all sessions if the source has ever evicted one, otherwise null. */
   readonly sessions: readonly number[] | null;
+  /** See `ShardState.sessionHorizon`. */
+  readonly sessionHorizon?: number | undefined;
   /** The horizon of the source's idempotency keys. From log format 10 on. */
   readonly horizon?: number;
   /** The leases that the target had not received from the first shard, if any. From log format 8 on. */

@@ -14,7 +14,14 @@ import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from '../slots/r
 import { CROSS_SLOT_SETTING } from '../shard/shard.ts';
 import { keySlot } from '../slots/slot.ts';
 import { highestEpoch, type SlotMap, slotsOf } from '../slots/slot-map.ts';
-import { addTo, type KeyCounts, newState, type ShardRecord, type ShardState } from '../slots/state.ts';
+import {
+  addTo,
+  type KeyCounts,
+  newState,
+  raiseSessionHorizon,
+  type ShardRecord,
+  type ShardState,
+} from '../slots/state.ts';
 import { deliver, WithheldEvents } from '../shard/withheld-events.ts';
 
 /** Limited because every node keeps a long-poll request open to each other shard. */
@@ -200,6 +207,7 @@ export function recover(context: Context, recovered: Recovered): void {
     history: before.history,
     time,
   };
+  raiseSessionHorizon(shard.state, before.sessionHorizon ?? 0, format);
   // Mark these attempts as ended, so that a delayed request to start one is rejected. No target would ever
   // finish that migration.
   for (const [id, attempt] of Object.entries(attempts ?? {}))

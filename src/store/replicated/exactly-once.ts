@@ -131,7 +131,16 @@ const RECORD_TYPE = { session: 2, key: 3, takenKey: 13, horizon: 24 } as const;
 
 export class ExactlyOnceTable implements StateKind {
   readonly recordTypes: readonly number[] = Object.values(RECORD_TYPE);
-  readonly #sessions = new LruTable<number, Session>(SESSIONS_MAX, ONCE_TABLE_BYTES_MAX);
+  readonly #sessions = new LruTable<number, Session>(SESSIONS_MAX, ONCE_TABLE_BYTES_MAX, (id, { last }) => {
+    this.hasEvicted = true;
+    this.#recordForgotten(id, last);
+  });
+  /**
+   * Whether the open entry has evicted a session, and the highest id of a session whose writes it has
+   * forgotten. The end of the entry moves both into the `ShardState`.
+   */
+  hasEvicted = false;
+  forgottenId = 0;
   /** Keys are evicted when both numbers are exceeded. Simulators lower them, on all nodes alike. */
   keysKept: { readonly count: number; readonly bytes: number } = { count: KEYS_KEPT, bytes: KEYS_KEPT_BYTES };
   /** Only `#evictKeys` evicts from these two. */
@@ -164,15 +173,6 @@ export class ExactlyOnceTable implements StateKind {
   /** Returns the `since` for a write that starts at `now`. */
   sinceAt(now: number): number {
     return Math.max(now, this.#horizon + 1);
-  }
-
-  /** Whether a session was evicted. Not part of the replicated state: reset after every entry. */
-  get hasEvicted(): boolean {
-    return this.#sessions.hasEvicted;
-  }
-
-  set hasEvicted(has: boolean) {
-    this.#sessions.hasEvicted = has;
   }
 
   // --- Opening and closing sessions ------------------------------------------------------------------------
@@ -310,7 +310,10 @@ export class ExactlyOnceTable implements StateKind {
     const { id, last, replies, owner } = readSession(reader);
     if (opens && this.#sessions.peek(id) === undefined) this.open(id, owner);
     const session = this.#sessions.use(id);
-    if (session === undefined) return id;
+    if (session === undefined) {
+      this.#recordForgotten(id, last);
+      return id;
+    }
     let bytes = 0;
     replies.forEach((reply, at) => (bytes += keepReply(session, last - replies.length + at + 1, reply)));
     this.#sessions.grow(id, bytes);
@@ -318,7 +321,16 @@ export class ExactlyOnceTable implements StateKind {
   }
 
   keepSessions(ids: ReadonlySet<number>): void {
-    for (const [id] of this.#sessions) if (!ids.has(id)) this.#sessions.delete(id);
+    for (const [id, { last }] of this.#sessions) {
+      if (ids.has(id)) continue;
+      this.#sessions.delete(id);
+      this.#recordForgotten(id, last);
+    }
+  }
+
+  /** A session without writes may still be opening, and is safe to add again. */
+  #recordForgotten(id: number, lastSequence: number): void {
+    if (lastSequence > 0) this.forgottenId = Math.max(this.forgottenId, id);
   }
 
   /** Adds an idempotency key of another shard, and returns it. */

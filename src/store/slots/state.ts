@@ -1,4 +1,5 @@
 /** A shard's replicated state about slots and migrations. Plain data, because snapshots store it as JSON. */
+import { FORMAT_OF } from '../entry-format.ts';
 import { ALL_SLOTS, type Ranges } from './ranges.ts';
 import type { Claim, SlotMap } from './slot-map.ts';
 
@@ -157,6 +158,11 @@ export interface ShardState {
    * still have written here.
    */
   hasForgotten: boolean;
+  /**
+   * The highest id of a session whose writes to this shard's slots may be forgotten. A delayed request must
+   * not open such a session again, or its retries would run twice. From log format 10 on.
+   */
+  sessionHorizon?: number;
   /** The latest log time received from the source of a migration. */
   time: number;
   attempts: number;
@@ -212,6 +218,10 @@ export function newState(
     sweep: null,
     history: [],
   };
+}
+
+export function raiseSessionHorizon(state: ShardState, id: number, format: number): void {
+  if (format >= FORMAT_OF.sessionHorizon && id > (state.sessionHorizon ?? 0)) state.sessionHorizon = id;
 }
 
 /** Adds to the count of a database. Pads the array with zeros, because JSON can't represent holes. */
