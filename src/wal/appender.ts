@@ -100,7 +100,7 @@ export class Appender {
   #marking: Promise<void> | null = null;
   /** Whether the log is switching to a new segment. Nothing else may write to the current one meanwhile. */
   #rotating = false;
-  /** The next segment, filled with zeros; `null` if its preparation failed and must be repeated. */
+  /** The next segment, filled with zeros; `null` if it was discarded, or its preparation failed. */
   #prepared: Promise<StorageFile | null>;
 
   constructor(options: WalOptions, { storage, identity, hardState, log, tail, ring }: OpenDirectory) {
@@ -438,6 +438,20 @@ export class Appender {
       await this.#storage.remove(join(this.#directory, name)).catch(() => undefined);
       throw nothingWritten(ioError('begin', path, error));
     }
+  }
+
+  /** Frees the space of the prepared segment. The next rotation then creates its own. */
+  async discardPrepared(): Promise<void> {
+    if (this.#rotating || !this.isWritable) return;
+    this.#prepared = this.#prepared
+      .then(async (file) => {
+        if (file === null) return null;
+        await file.close();
+        await this.#storage.remove(join(this.#directory, PREPARED_NAME));
+        return null;
+      })
+      .catch(() => null);
+    await this.#prepared;
   }
 
   /** Prepares the next segment. An error is ignored, because the next rotation tries again. */

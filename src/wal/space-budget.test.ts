@@ -6,7 +6,12 @@ function setUp(free: number, dataBytes = 1000) {
   const disk = { free, covered: 0 };
   const store = { compactBytes: dataBytes, appliedIndex: 0 };
   const budget = new SpaceBudget({
-    wal: { segmentBytes: 100, freeBytes: async () => disk.free, compactableBytes: (to) => 100 * to },
+    wal: {
+      segmentBytes: 100,
+      freeBytes: async () => disk.free,
+      compactableBytes: (to) => 100 * to,
+      discardPrepared: async () => {},
+    },
     store,
     snapshot: { index: 0, bytes: 1000 },
     release: async () => {

@@ -7,6 +7,7 @@
  * 1. A snapshot is due when it would free more than the spare space.
  * 2. While it is written, the log may use only a part of the spare space, in step with its progress.
  * 3. When less than a segment is spare, everything that the last snapshot covers is released.
+ * 4. If not even the snapshot of an emptied store fits, it gets the space of the log's next segment.
  */
 import { asIndex } from '../raft/types.ts';
 import type { Wal } from './wal.ts';
@@ -21,7 +22,7 @@ const UNCHECKED_SHARE = 1 / 4;
 export const THROTTLE_MS = 5;
 
 export interface SpaceBudgetOptions {
-  readonly wal: Pick<Wal, 'freeBytes' | 'segmentBytes' | 'compactableBytes'>;
+  readonly wal: Pick<Wal, 'freeBytes' | 'segmentBytes' | 'compactableBytes' | 'discardPrepared'>;
   /** The state machine, which holds the state of `snapshot` when the budget is created. */
   readonly store: { readonly compactBytes: number; readonly appliedIndex: number };
   readonly snapshot: SavedSnapshot | null;
@@ -92,6 +93,10 @@ export class SpaceBudget {
     const freed = this.#uncoveredBytes + Math.max(0, this.#last.bytes - this.likelyBytes);
     // A write can add to both the log and the data.
     const isWorthwhile = freed >= Math.max(wal.segmentBytes, this.spareBytes - 2 * incoming);
+    if (isWorthwhile && Math.max(this.likelyBytes, this.freeBytes) < this.#uncheckedBytes) {
+      await wal.discardPrepared();
+      await this.#readFreeBytes();
+    }
     this.isSnapshotDue = this.#reservation === null && isWorthwhile && this.#mayFit;
   }
 

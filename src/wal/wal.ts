@@ -179,6 +179,11 @@ export class Wal {
     return this.#storage.freeBytes(this.#directory);
   }
 
+  /** See {@link Appender.discardPrepared}. */
+  discardPrepared(): Promise<void> {
+    return this.#appender.discardPrepared();
+  }
+
   /** The last durable term and vote. */
   get hardState(): HardState {
     return this.#hardState.state;

@@ -42,6 +42,7 @@ beforeEach(() => {
     wal: {
       blockBytes: 1,
       compactableBytes: () => 0,
+      discardPrepared: async () => {},
       segmentBytes: SEGMENT_BYTES,
       freeBytes: async () => {
         if (free instanceof Error) throw free;

@@ -45,6 +45,8 @@ class HeldLog {
     return this.entries.length;
   }
 
+  async discardPrepared(): Promise<void> {}
+
   compactableBytes(): number {
     return 0;
   }

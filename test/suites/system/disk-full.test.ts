@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { connectTo, emptyCluster } from '../../support/resources.ts';
-import type { WireReply } from '../../support/resp-client.ts';
+import { call, type WireReply } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 import { canMountExt4, Ext4Disk } from '../../support/faults/ext4-disk.ts';
 import { canMount, fill, MiB, onSmallDisk } from '../../support/faults/small-disk.ts';
@@ -40,6 +40,30 @@ test.runIf(canMount())(
     await cluster.leader();
     const again = await connectTo(node);
     expect([await again.call('GET', 'a'), await again.call('GET', 'c')]).toEqual(['1', '2']);
+  },
+);
+
+test.runIf(canMount()).for([false, true])(
+  'FLUSHALL frees a disk on which another file has left no byte (restart: %s)',
+  async (restarts) => {
+    const cluster = emptyCluster(['--snapshot-bytes', '10gb']);
+    const node = await cluster.add('n1');
+    onTestFinished(onSmallDisk(cluster, node, 320 * MiB));
+    await cluster.launch(node);
+    await cluster.leader();
+    const value = 'x'.repeat(MiB / 2);
+    for (let count = 0; count < 170; count++) await call(node, 'SET', `k${count % 40}`, value);
+    await fill(node, 0);
+    if (restarts) await cluster.restart(node);
+    await cluster.leader();
+    await until('writes to be rejected', async () => isOomError(await call(node, 'SET', 'a', '1')));
+    expect(await call(node, 'FLUSHALL')).toBe('OK');
+    await until('writes to be accepted', async () => (await call(node, 'SET', 'a', '1')) === 'OK');
+    // These writes need a new segment.
+    for (let count = 0; count < 32; count++) expect(await call(node, 'SET', 'a', value)).toBe('OK');
+    await cluster.restart(node);
+    await cluster.leader();
+    expect(await call(node, 'KEYS', '*')).toEqual(['a']);
   },
 );
 
