@@ -29,7 +29,7 @@ import { clusterDown, ERRORS, errorText, redirection } from '../errors.ts';
 import type { CommandTable, PortContext, PortSettings, PortStatistics } from '../commands/context.ts';
 import { Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
-import { awaitsChanges, awaitsShard, describeIsolation } from './isolation.ts';
+import { awaitsChanges, awaitsShard, describeIsolation, isKeyOfShard } from './isolation.ts';
 import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { Users } from '../access/users.ts';
@@ -389,10 +389,13 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   onLongOutage(shard: string): void {
     const { shards } = this;
+    if (shards === null) return;
     this.#disconnectWaiting(
-      (each) => shards !== null && awaitsShard(each, shards, shard),
+      (each) => awaitsShard(each, shards, shard),
       `subscribers and blocked clients that wait for the shard ${shard}: this node cannot reach its leader`,
     );
+    // HTTP requests wait for locks too.
+    this.lockWaits.endAll((key) => isKeyOfShard(key, shards, shard));
   }
 
   redirected(): Connection[] {

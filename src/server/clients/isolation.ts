@@ -22,10 +22,13 @@ export function awaitsChanges({ listens, tracker, keyWait }: Connection): boolea
   return listens || tracker !== null || keyWait.possible;
 }
 
+export function isKeyOfShard(key: string, shards: Shards, shard: string): boolean {
+  return shards.remoteShards.ownerOf(keySlot(key)) === shard;
+}
+
 /** Whether the client waits for keys or messages of another shard. PUBLISH goes through the first one. */
 export function awaitsShard({ subscribed, keyWait }: Connection, shards: Shards, shard: string): boolean {
-  const isOwned = (key: string): boolean => shards.remoteShards.ownerOf(keySlot(key)) === shard;
-  if ([...keyWait.keys, ...subscribed.shards].some(isOwned)) return true;
+  if ([...keyWait.keys, ...subscribed.shards].some((key) => isKeyOfShard(key, shards, shard))) return true;
   const channels = shard === shards.owners.first ? [...subscribed.channels, ...subscribed.patterns] : [];
   return channels.some((channel) => !LOCAL_CHANNEL.test(channel));
 }

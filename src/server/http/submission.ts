@@ -46,7 +46,7 @@ const FINGERPRINT_BYTES = 16;
 /** The routes that pass replies on to the client. All others interpret them. */
 const TYPED_ROUTES: ReadonlySet<string | undefined> = new Set(['/v1/command', '/v1/transaction']);
 const WAIT_ENDED =
-  'UNKNOWN outcome: this node is stopping or has no leader, and the lease may hold the lock or wait for it; repeat the request at any node';
+  'UNKNOWN outcome: this node is stopping or cannot reach the leader, and the lease may hold the lock or wait for it; repeat the request at any node';
 
 /**
  * Resolves to the reply. Rejects with an {@link HttpError} if the reply is an error. `identity`: the call

@@ -146,9 +146,10 @@ export class LockWaits implements WaiterOwner {
     this.#checkSoon();
   }
 
-  /** Ends all waits. Their leases stay queued. */
-  endAll(): void {
-    for (const watched of this.#all) for (const waiter of waitersOf(watched)) waiter.end(LOST);
+  /** Ends all waits, or those for the chosen locks. Their leases stay queued. */
+  endAll(isChosen: (key: string) => boolean = () => true): void {
+    for (const watched of this.#all)
+      if (isChosen(watched.key)) for (const waiter of waitersOf(watched)) waiter.end(LOST);
   }
 
   get #all(): Watched[] {
