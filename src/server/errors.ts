@@ -83,6 +83,18 @@ export const ERRORS = {
       'the request or transaction needs more than the {bytes} bytes of memory that this node has for one; split it, or raise --memory',
     reason: 'memory_full',
   },
+  userTooLarge: {
+    code: 'OOM',
+    message:
+      'the rules of the user would need {bytes} bytes of memory, and the limit is {max}; use fewer and broader patterns, or raise --memory',
+    reason: 'memory_full',
+  },
+  tooManyLogins: {
+    code: 'BUSY',
+    message:
+      'too many logins from this address wait behind wrong passwords; this one was not checked, try again later',
+    reason: 'busy',
+  },
   noMemoryForConnection: {
     code: 'ERR',
     message: 'max number of clients reached: this node has memory for {count} connections; raise --memory',
@@ -101,7 +113,8 @@ export const ERRORS = {
   },
   outcomeUnknown: {
     code: 'UNKNOWN',
-    message: 'outcome: the leader changed after it had taken the write; it may or may not be applied',
+    message:
+      'outcome: the leader changed or did not respond after the write was sent; it may or may not be applied',
     reason: null,
   },
   replyTooLong: {
@@ -143,6 +156,11 @@ export const ERRORS = {
     code: 'CLUSTERDOWN',
     message: 'no leader of the shard {shard} is known',
     reason: 'no_leader',
+  },
+  shardsUnknown: {
+    code: 'CLUSTERDOWN',
+    message: 'this node has not had a response from all shards yet; retry in a moment',
+    reason: 'not_ready',
   },
   slotArrives: {
     code: 'TRYAGAIN',
@@ -328,8 +346,4 @@ export function versionError(error: string | null, rises: boolean): string | nul
 /** `version`: of a cluster that has only database 0. */
 export function noDatabasesAt(version: number): string {
   return `ERR DB index is out of range: a cluster of version ${version} has only database 0; upgrade all nodes, then run kvorum cluster finalize`;
-}
-
-export function userTooLarge(bytes: number, max: number): string {
-  return `OOM the rules of the user would need ${bytes} bytes of memory, and the limit is ${max}; use fewer and broader patterns, or raise --memory`;
 }

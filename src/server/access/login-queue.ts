@@ -20,9 +20,6 @@ const OTHER_NAMES = '';
 /** Number of recent wrong passwords that a queue remembers. */
 const REMEMBERED_MAX = 4;
 
-export const TOO_MANY_LOGINS =
-  'too many logins from this address wait behind wrong passwords; this one was not checked, try again later';
-
 const REJECTED = Promise.resolve(false);
 
 export interface Login {

@@ -32,7 +32,7 @@ import type { Engine } from '../engine/engine.ts';
 import { type Login, LoginQueue } from './login-queue.ts';
 import { DenialLogger } from './denial-logger.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
-import { ERRORS, errorText, noDatabasesAt, userTooLarge } from '../errors.ts';
+import { ERRORS, errorText, noDatabasesAt } from '../errors.ts';
 
 type UsersEngine = Pick<Engine, 'store' | 'caughtUp' | 'events'> & { readonly versionRises?: boolean };
 
@@ -224,7 +224,7 @@ export class Users {
     const kept = this.#engine?.store.meta.get('users', name);
     const added = args.slice(3);
     const bytes = userBytes(kept, added);
-    if (bytes > USER_BYTES_MAX) return userTooLarge(bytes, USER_BYTES_MAX);
+    if (bytes > USER_BYTES_MAX) return errorText(ERRORS.userTooLarge, { bytes, max: USER_BYTES_MAX });
     const merged = mergeSelectors(added);
     if (typeof merged === 'string') return merged;
     const version = this.#engine?.store.format ?? FORMAT_MAX;

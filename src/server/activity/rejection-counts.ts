@@ -4,6 +4,7 @@
  */
 import { type ErrorReply, ERRORS, matcherOf, REJECTION_REASONS, type RejectionReason } from '../errors.ts';
 import { isOverBudget } from '../../store/budget.ts';
+import { ENTRY_FULL, ENTRY_FULL_NOT_APPLIED } from '../../store/script-budget.ts';
 
 /**
  * Most errors are identified by their row in the table of errors, not by their code alone: reasons share
@@ -18,6 +19,7 @@ function reasonOf(code: string, text: string): RejectionReason | null {
   // The errors of ACLs and of the store have no rows.
   if (code === 'WRONGPASS') return 'unauthenticated';
   if (code === 'NOPERM') return 'forbidden';
+  if (text === ENTRY_FULL || text === ENTRY_FULL_NOT_APPLIED) return 'busy';
   return isOverBudget(text) ? 'memory_full' : null;
 }
 

@@ -543,7 +543,7 @@ describe('a node that is not the leader', () => {
     engine.depose(OTHER);
     redis.request('GET foo');
     await redis.expect(
-      '-UNKNOWN outcome: the leader changed after it had taken the write; it may or may not be applied',
+      '-UNKNOWN outcome: the leader changed or did not respond after the write was sent; it may or may not be applied',
       '-MOVED 12182 127.0.0.1:7002',
       "-ERR unknown command 'NOPE', with args beginning with: ",
       '-MOVED 12182 127.0.0.1:7002',

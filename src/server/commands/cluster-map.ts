@@ -4,7 +4,7 @@ import { rejectWith } from '../../store/errors.ts';
 import { ALL_SLOTS, type Ranges } from '../../store/slots/ranges.ts';
 import { slotsOf } from '../../store/slots/slot-map.ts';
 import { FIRST_SHARD } from '../../store/slots/state.ts';
-import { clusterDown } from '../errors.ts';
+import { clusterDown, ERRORS, errorText } from '../errors.ts';
 import type { ShardView } from '../shards/rpc.ts';
 import { type MemberStatus, portFor } from '../status.ts';
 import type { ClientConnection } from './context.ts';
@@ -100,8 +100,7 @@ export function mapOf(connection: ClientConnection): [Group, ...Group[]] {
   const groups = groupsOf(connection);
   const [{ hasLeader, size, nodes }] = groups;
   if (!hasLeader && size !== 1 && nodes.every(({ self }) => self)) rejectWith(clusterDown(engine.status()));
-  if (shards?.remoteShards.areAllPolled === false)
-    rejectWith('CLUSTERDOWN this node has not had a response from all shards yet; retry in a moment');
+  if (shards?.remoteShards.areAllPolled === false) rejectWith(errorText(ERRORS.shardsUnknown));
   return groups;
 }
 

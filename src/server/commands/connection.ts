@@ -4,7 +4,8 @@ import { SYNTAX_ERROR, rejectWith } from '../../store/errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
-import { type Login, TOO_MANY_LOGINS } from '../access/login-queue.ts';
+import type { Login } from '../access/login-queue.ts';
+import { ERRORS, errorText } from '../errors.ts';
 import { isPlainName, PLAIN_NAME_ERROR } from './client.ts';
 import { localCommands, withDefaults } from './container.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
@@ -105,11 +106,11 @@ function logIn(
   const turns = logins.flatMap((login) => port.users.turn(host, login) ?? []);
   if (turns.length === 0) return writeReply(reply, false);
   // The reply to a transaction can't wait.
-  if (connection.inTransaction) return reply.error(`BUSY ${TOO_MANY_LOGINS}`);
+  if (connection.inTransaction) return reply.error(errorText(ERRORS.tooManyLogins));
   connection.later(
     Promise.all(turns).then(
       (had) => (later) =>
-        had.includes(false) ? later.error(`BUSY ${TOO_MANY_LOGINS}`) : writeReply(later, true),
+        had.includes(false) ? later.error(errorText(ERRORS.tooManyLogins)) : writeReply(later, true),
     ),
   );
 }

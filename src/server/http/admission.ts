@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { CommandSpec } from '../../store/command.ts';
 import type { DeniedRequest } from '../access/acl-log.ts';
-import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { denialText } from '../access/permission.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
@@ -11,7 +10,7 @@ import { PROXY_MODE, type Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Engine } from '../engine/engine.ts';
 import { upToDate } from '../engine/read-round.ts';
-import { noDatabasesAt, clusterDown } from '../errors.ts';
+import { noDatabasesAt, clusterDown, ERRORS } from '../errors.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { fail } from '../http-failure.ts';
@@ -196,7 +195,7 @@ export async function passLoginQueue(
   if (turnsTaken.has(request)) return true;
   const had = (await users.turnOverHttp(request.ip, request.headers.authorization)) !== false;
   if (had) turnsTaken.add(request);
-  else fail(reply, 429, 'BUSY', TOO_MANY_LOGINS);
+  else fail(reply, 429, 'BUSY', ERRORS.tooManyLogins.message);
   return had;
 }
 

@@ -5,6 +5,7 @@ import { Redis } from 'ioredis';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Durations } from '../activity/durations.ts';
 import { Histogram } from '../activity/histogram.ts';
+import { ENTRY_FULL_NOT_APPLIED } from '../../store/script-budget.ts';
 import { RejectionCounts } from '../activity/rejection-counts.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { startServer } from '../server.ts';
@@ -166,4 +167,10 @@ test('every OOM, BUSY and CLUSTERDOWN error has a reason, and each error counts 
     const counted = [...counts.byReason].filter(([, count]) => count > 0);
     expect(counted, name).toEqual(error.reason === null ? [] : [[error.reason, 1]]);
   }
+});
+
+test('a script that finds the steps of its entry used up counts as busy', () => {
+  const counts = new RejectionCounts();
+  counts.add('BUSY', ENTRY_FULL_NOT_APPLIED);
+  expect(counts.byReason.get('busy')).toBe(1);
 });

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../../store/acl/rules.ts';
-import { type Login, TOO_MANY_LOGINS } from '../access/login-queue.ts';
+import type { Login } from '../access/login-queue.ts';
 import { denialText } from '../access/permission.ts';
 import type { User } from '../access/users.ts';
 import { WRONG_PASSWORD } from '../commands/connection.ts';
@@ -16,7 +16,7 @@ import type { SentinelClient, SentinelContext } from './context.ts';
 export async function logIn(client: SentinelClient, login: Login): Promise<string | null> {
   const { sentinel, host } = client;
   const turn = sentinel.users.turn(host, login);
-  if ((await turn) === false) return `BUSY ${TOO_MANY_LOGINS}`;
+  if ((await turn) === false) return errorText(ERRORS.tooManyLogins);
   const user = userOf(sentinel, login);
   if (user !== null) {
     client.user = user;
