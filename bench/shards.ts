@@ -2,7 +2,7 @@
  * Compares SET and GET on three shards and on one, and measures the cost of a migration. Each client uses
  * only the keys of one leader, as the connections of a cluster client do.
  *
- *   npm run bench -- shards [--nodes 3] [--seconds 2] [--rounds 5]
+ *   npm run bench -- shards [--nodes 3] [--seconds 2] [--rounds 5] [--warm-up 3000]
  */
 import { parseArgs } from 'node:util';
 import { contains, parseRanges } from '../src/store/slots/ranges.ts';
@@ -11,14 +11,16 @@ import type { MoveStatus } from '../src/server/shards/admin/status-types.ts';
 import { type Connection, randomKeysFor, randomKeysWhile, withClients } from './load.ts';
 import { median } from './results.ts';
 import { joinShards, migrate, slotsOfShards } from './sharding.ts';
-import { type Running, startKvorumSystem } from './systems.ts';
+import { ask, type Running, startKvorumSystem } from './systems.ts';
 import { watchUsage } from './usage.ts';
 import { keyOf, KEYS, NUMBER, titleOf, type Workload, workloadOf } from './workloads.ts';
+import { warmUp } from './suites/commands.ts';
 
 const { values: options } = parseArgs({
   options: {
     nodes: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
+    'warm-up': { type: 'string', default: '3000' },
     rounds: { type: 'string', default: '5' },
   },
 });
@@ -30,6 +32,11 @@ const CLIENTS = 48;
 const fill = workloadOf('SET');
 const begin = (): Promise<Running> => startKvorumSystem(Number(options.nodes), {});
 const [alone, main, second, third] = [await begin(), await begin(), await begin(), await begin()];
+await Promise.all(
+  [alone, main, second, third].map((shard) => warmUp(shard, KEYS, Number(options['warm-up']))),
+);
+// Only an empty cluster can become a shard.
+for (const { leader } of [second, third]) await ask(leader, 'FLUSHALL');
 await alone.fillKeys(fill);
 await main.fillKeys(fill);
 await joinShards(main, second, third);
@@ -118,6 +125,6 @@ function report(when: string, moves: readonly MoveStatus[]): void {
   const pauses = moves.map(({ pauseMs }) => pauseMs ?? Number.NaN);
   const copy = `${median(moves.map(({ keys }) => keys))} keys in ${median(moves.map(({ startedAt, endedAt }) => endedAt - startedAt))} ms`;
   console.log(
-    `- ${when}: ${copy}; the cutover takes ${median(pauses)} ms, at most ${Math.max(...pauses)} ms`,
+    `- ${when}: ${copy}; the cutover takes ${median(pauses).toFixed(1)} ms, at most ${Math.max(...pauses)} ms`,
   );
 }

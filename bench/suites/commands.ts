@@ -89,7 +89,7 @@ function supports({ kind, nodes }: System, { verb, atFollowers }: Workload): boo
  * Warms up the JIT compiler with SETs from one client, so that each is a log entry. V8 takes tens of
  * thousands of entries to optimize all the code that runs once per entry.
  */
-async function warmUp({ connect }: Running, keys: number, entries: number): Promise<void> {
+export async function warmUp({ connect }: Running, keys: number, entries: number): Promise<void> {
   const { grant, nextKey } = eachKey(0, entries);
   await withClients(workloadOf('SET', { clients: 1 }), connect, (run) =>
     run({ grant, nextKey: () => nextKey() % keys }),
