@@ -10,7 +10,7 @@ import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
 import { keylessCalls, rejectedCommand } from '../commands/pure.ts';
 import { scriptCacheCalls } from '../commands/scripts.ts';
 import { shardCalls, slotsCommand } from '../commands/shards.ts';
-import { FORMAT_OF } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
@@ -52,6 +52,7 @@ export function tooNew(call: Call, version: number): string | null {
 
 /** Like {@link tooNew}, but checks only the call's options, not the command itself. */
 export function optionTooNew({ command, args }: Call, version: number): string | null {
+  if (version >= FORMAT_MAX) return null;
   const needed = command.minFormat?.(args) ?? null;
   if (needed === null || version >= needed.format) return null;
   return needs(`${command.name} with ${needed.option}`, needed.format, version);
