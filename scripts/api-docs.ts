@@ -47,7 +47,7 @@ const PAGES = [
     name: 'client-api.md',
     head: CLIENT_HEAD,
     index: 'src/client/index.ts',
-    sources: /\/client\/(?:connect\.ts|api\/|coordination\/)/,
+    sources: /\/client\/(?:connect\.ts|api\/|coordination\/)|\/async-collections\.ts/,
   },
 ] as const;
 
@@ -105,8 +105,7 @@ function body(name: string, node: Node, bases: Exports): string {
 
 /** Replaces the types that depend on the mode `M` in rendered members with those that the caller gets. */
 function inMode(members: string, mode: string | undefined): string {
-  if (!members.includes('Read<M, '))
-    return members.replaceAll('Of<M, ', '<').replaceAll(/Base(\w+)<M>/g, '$1');
+  if (!members.includes('Read<M, ')) return members.replaceAll('Of<M, ', '<').replaceAll('Of<M>', '');
   if (mode === 'sync') return members.replaceAll(/Read<M, (.*)>`/g, '$1`');
   return members
     .replaceAll('Read<M, ', 'Promise<')

@@ -174,13 +174,30 @@ function install(tarball: string): string {
   return size;
 }
 
+/** An application's declaration files can name these inferred types only if the package exports them. */
+const INFERRED_EXPORTS = `
+  import type { View } from 'kvorum';
+  import type { View as ClientView } from 'kvorum/client';
+  export const local = (v: View<string>) => [v.list(''), v.hash(''), v.memberSet(''), v.sortedSet(''), v.counter('')];
+  export const remote = (v: ClientView<string>) => [v.list(''), v.hash(''), v.memberSet(''), v.sortedSet(''), v.counter('')];`;
+
 function compileProgram(): string {
   const types = `@types/node@${manifest.devDependencies['@types/node']}`;
   run('npm', ['install', ...QUIETLY, '--ignore-scripts', types]);
   copyFileSync(join(ROOT, 'test/support/package/program.ts'), join(PACKED, 'program.ts'));
+  writeFileSync(join(PACKED, 'inferred.ts'), INFERRED_EXPORTS);
   // Without `skipLibCheck`, the package's own declarations are checked, too.
-  const compilerOptions = { module: 'nodenext', target: 'es2023', strict: true, skipLibCheck: false };
-  writeFileSync(join(PACKED, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['program.ts'] }));
+  const compilerOptions = {
+    module: 'nodenext',
+    target: 'es2023',
+    strict: true,
+    skipLibCheck: false,
+    declaration: true,
+  };
+  writeFileSync(
+    join(PACKED, 'tsconfig.json'),
+    JSON.stringify({ compilerOptions, files: ['program.ts', 'inferred.ts'] }),
+  );
   run(join(TOOLS, 'tsc'), ['-p', PACKED]);
   copyFileSync(join(PACKED, 'program.js'), join(CLONED, 'program.js'));
   return '';

@@ -11,10 +11,10 @@ export type { Guard } from './coordination/service.ts';
 export { View } from './api/view.ts';
 export type { ExecuteOptions, LifetimeOptions, SetOptions, WriteOptions } from './api/options.ts';
 export { Mirror } from './api/mirror.ts';
-export type { Keyed } from './api/collections.ts';
+export type { Keyed } from './api/keyed.ts';
 export { Batch } from './api/batch.ts';
 export { Transaction } from './api/transaction.ts';
-export { Counter, Hash, List, MemberSet, SortedSet } from './api/collections.ts';
+export { Counter, Hash, List, MemberSet, SortedSet } from '../common/async-collections.ts';
 
 export type { Encoding } from '../common/encoding.ts';
 export type { RangeOptions } from '../common/range.ts';

@@ -1,25 +1,16 @@
 /** The collections of a view or a transaction, in the library and in the client. */
-import {
-  type BaseCounter,
-  type BaseHash,
-  type BaseList,
-  type BaseMemberSet,
-  type BaseSortedSet,
-  type Mode,
-  placeOf,
-  type Runner,
-  type Scored,
-} from './collections.ts';
+import type * as Async from './async-collections.ts';
+import { type Mode, placeOf, type Runner } from './collections.ts';
 import type { AsBuffers, Scope } from './scope.ts';
+import type * as Sync from './sync-collections.ts';
 import type { Bytes } from './text.ts';
 
-type Items<M extends Mode, T> = M extends 'sync'
-  ? { [Symbol.iterator](): IterableIterator<T> }
-  : { [Symbol.asyncIterator](): AsyncIterableIterator<T> };
-type ListOf<M extends Mode, V, In = Bytes> = BaseList<M, V, In> & Items<M, V>;
-type HashOf<M extends Mode, V, In, F = string> = BaseHash<M, V, In, F> & Items<M, [F, V]>;
-type MemberSetOf<M extends Mode, V, In = Bytes> = BaseMemberSet<M, V, In> & Items<M, V>;
-type SortedSetOf<M extends Mode, V, In = Bytes> = BaseSortedSet<M, V, In> & Items<M, Scored<V>>;
+// These resolve to the exported classes, which the declaration files of an application can name.
+type ListOf<M, V, In = Bytes> = M extends 'sync' ? Sync.List<V, In> : Async.List<V, In>;
+type HashOf<M, V, In, F = string> = M extends 'sync' ? Sync.Hash<V, In, F> : Async.Hash<V, In, F>;
+type MemberSetOf<M, V, In = Bytes> = M extends 'sync' ? Sync.MemberSet<V, In> : Async.MemberSet<V, In>;
+type SortedSetOf<M, V, In = Bytes> = M extends 'sync' ? Sync.SortedSet<V, In> : Async.SortedSet<V, In>;
+type CounterOf<M> = M extends 'sync' ? Sync.Counter : Async.Counter;
 
 type Class<M extends Mode, T> = new (runner: Runner<M>, place: ReturnType<typeof placeOf>) => T;
 interface Classes<M extends Mode> {
@@ -27,7 +18,7 @@ interface Classes<M extends Mode> {
   readonly Hash: Class<M, HashOf<M, unknown, unknown, unknown>>;
   readonly MemberSet: Class<M, MemberSetOf<M, unknown, unknown>>;
   readonly SortedSet: Class<M, SortedSetOf<M, unknown, unknown>>;
-  readonly Counter: Class<M, BaseCounter<M>>;
+  readonly Counter: Class<M, CounterOf<M>>;
 }
 
 export abstract class BaseKeyed<M extends Mode, V, In> {
@@ -75,7 +66,7 @@ export abstract class BaseKeyed<M extends Mode, V, In> {
   }
 
   /** Returns the counter at the key. Counters are decimal text in every encoding. */
-  counter(key: Bytes): BaseCounter<M> {
+  counter(key: Bytes): CounterOf<M> {
     return new this.#classes.Counter(this.#runner, placeOf('counter', this.scope, key));
   }
 }

@@ -47,7 +47,7 @@ import { type SnapshotInfo, Snapshots } from './snapshots.ts';
 import { type Bytes, toStored } from '../common/text.ts';
 import { stringOf, textOrNull } from './strings.ts';
 import type { Argument, ExecuteOptions, Value } from '../common/value.ts';
-import type { Counter, Hash, List, MemberSet, SortedSet } from './views/collections.ts';
+import type { Counter, Hash, List, MemberSet, SortedSet } from '../common/sync-collections.ts';
 import { type Encoding, TEXT } from '../common/encoding.ts';
 import type { AsBuffers, Scope, ViewOptions } from '../common/scope.ts';
 import type { RangeOptions } from '../common/range.ts';

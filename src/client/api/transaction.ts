@@ -12,7 +12,7 @@ import { checkSignal } from '../signals.ts';
 import type { CommitOptions, Session } from '../session.ts';
 import { systemClock } from '../system-clock.ts';
 import { Attempt } from './attempt.ts';
-import { Keyed } from './collections.ts';
+import { Keyed } from './keyed.ts';
 import { LIFETIME_OPTIONS, type LifetimeOptions, setCommand } from './options.ts';
 
 /** Upper bound of the random pause that separates the retries of different processes. */

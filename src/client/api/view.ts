@@ -28,7 +28,7 @@ import type { ListItem } from '../backend.ts';
 import { keyedCommand } from '../command-keys.ts';
 import type { Session } from '../session.ts';
 import { Batch } from './batch.ts';
-import { Keyed } from './collections.ts';
+import { Keyed } from './keyed.ts';
 import { Mirror } from './mirror.ts';
 import {
   commitOptionsOf,

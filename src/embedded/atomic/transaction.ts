@@ -6,7 +6,7 @@ import { showAs } from '../../common/shown.ts';
 import { type Bytes, toStored } from '../../common/text.ts';
 import { stringOf } from '../strings.ts';
 import type { Argument, ExecuteOptions, Value } from '../../common/value.ts';
-import { Keyed } from '../views/collections.ts';
+import { Keyed } from '../views/keyed.ts';
 import { type Scope, type Scoped, scopeOf } from '../../common/scope.ts';
 import type { Attempt } from './attempt.ts';
 import { deleteOperation, keyedCall, putOperation } from './operation.ts';

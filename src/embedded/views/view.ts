@@ -20,7 +20,7 @@ import { type Bytes, toStored } from '../../common/text.ts';
 import { stringOf } from '../strings.ts';
 import type { Argument, ExecuteOptions, Value } from '../../common/value.ts';
 import { type Codec, type Encoding, isEqual, TEXT } from '../../common/encoding.ts';
-import { Keyed } from './collections.ts';
+import { Keyed } from './keyed.ts';
 import { RANGE_OPTIONS, type RangeOptions } from '../../common/range.ts';
 import {
   type AsBuffers,

@@ -3,18 +3,8 @@
  * promise that resolves to the result when the write is durable. If the key holds another type, reads throw
  * and writes reject.
  */
-import {
-  BaseCounter,
-  BaseHash,
-  BaseList,
-  BaseMemberSet,
-  BaseSortedSet,
-  type Runner,
-  type Scored,
-} from '../../common/collections.ts';
-import type { Bytes } from '../../common/text.ts';
-import { BaseKeyed } from '../../common/keyed.ts';
-import type { Scope } from '../../common/scope.ts';
+import { BaseCounter, BaseHash, BaseList, BaseMemberSet, BaseSortedSet, type Scored } from './collections.ts';
+import type { Bytes } from './text.ts';
 
 /**
  * A list of values, returned by `store.list(key)`. An iteration returns the values as they were at its start.
@@ -61,13 +51,3 @@ export class SortedSet<V = string, In = Bytes>
 
 /** A 64-bit integer, returned by `store.counter(key)`. A missing key counts as 0. */
 export class Counter extends BaseCounter<'sync'> {}
-
-const CLASSES = { List, Hash, MemberSet, SortedSet, Counter };
-
-/** The methods for collections that `View` and `Transaction` share. The key need not exist yet. */
-export abstract class Keyed<V, In> extends BaseKeyed<'sync', V, In> {
-  /** @internal */
-  constructor(scope: Scope<V, In>, runner: Runner<'sync'>) {
-    super(scope, runner, CLASSES);
-  }
-}

@@ -1,16 +1,6 @@
 /** Lists, hashes, sets, sorted sets and counters: the library's methods, each as one asynchronous command. */
-import {
-  BaseCounter,
-  BaseHash,
-  BaseList,
-  BaseMemberSet,
-  BaseSortedSet,
-  type Runner,
-  type Scored,
-} from '../../common/collections.ts';
-import type { Bytes } from '../../common/text.ts';
-import { BaseKeyed } from '../../common/keyed.ts';
-import type { Scope } from '../../common/scope.ts';
+import { BaseCounter, BaseHash, BaseList, BaseMemberSet, BaseSortedSet, type Scored } from './collections.ts';
+import type { Bytes } from './text.ts';
 
 /** A list of values, returned by `list(key)`. */
 export class List<V = string, In = Bytes> extends BaseList<'async', V, In> implements AsyncIterable<V> {
@@ -55,13 +45,3 @@ export class SortedSet<V = string, In = Bytes>
 
 /** A 64-bit integer, returned by `counter(key)`. A missing key counts as 0. */
 export class Counter extends BaseCounter<'async'> {}
-
-const CLASSES = { List, Hash, MemberSet, SortedSet, Counter };
-
-/** The methods for collections that `View` and `Transaction` share. The key need not exist yet. */
-export abstract class Keyed<V, In> extends BaseKeyed<'async', V, In> {
-  /** @internal */
-  constructor(scope: Scope<V, In>, runner: Runner<'async'>) {
-    super(scope, runner, CLASSES);
-  }
-}
