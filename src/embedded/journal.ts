@@ -14,7 +14,7 @@ import { FormatError } from '../store/base/bytes.ts';
 import { BatchEncoder } from '../store/encoding/batch.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { snapshotName } from '../wal/snapshots.ts';
-import { CorruptError, nothingWritten, UnrestorableTailError } from '../wal/errors.ts';
+import { CorruptError, UnrestorableTailError } from '../wal/errors.ts';
 import { IDENTITY_FILE } from '../wal/identity.ts';
 import { readDirectory, REPLAY_BYTES } from '../wal/read-only.ts';
 import { type Reservation, SpaceBudget, THROTTLE_MS } from '../wal/space-budget.ts';
@@ -44,11 +44,6 @@ const SEGMENT_BYTES = 4 * 1024 * 1024;
 const SMALL_SEGMENT_BYTES = 64 * 1024;
 /** The oldest and the newest segment may hold almost nothing that is newer than the last snapshot. */
 const PARTIAL_SEGMENTS = 2;
-/**
- * If no snapshot fits, the log leaves this fraction of a snapshot's size free, so that deleting the rest of
- * the data makes one fit.
- */
-const RESERVED_SNAPSHOT_SHARE = 1 / 4;
 /** Time between two attempts to lock a directory. */
 const LOCK_RETRY_MS = 50;
 /** Maximum bytes queued for writing to disk. */
@@ -269,29 +264,11 @@ export class Journal {
 
   /**
    * Resolves when a write to the log leaves room for a snapshot, or when waiting would not free any space.
-   * Rejects like a full disk if the write would use the reserved space.
    */
   async #makeRoom(bytes: number): Promise<void> {
     await this.#measure(bytes);
     if (this.#space.isSnapshotDue) this.onSnapshotDue?.();
-    else if (this.#needsReservedSpace(bytes))
-      throw nothingWritten(
-        new WalError(
-          'WAL_FULL',
-          `the last ${this.#space.freeBytes} bytes are kept for a snapshot, which fits once most entries are deleted`,
-        ),
-      );
     while (this.#space.throttles(bytes)) await sleep(THROTTLE_MS);
-  }
-
-  #needsReservedSpace(bytes: number): boolean {
-    const { freeBytes, likelyBytes, reservation } = this.#space;
-    const isSnapshotAhead = reservation !== null || (this.#last?.index ?? 0) > this.#wal.lastIndex;
-    if (this.onSnapshotDue === null || isSnapshotAhead || likelyBytes < freeBytes) return false;
-    // Without space for another segment, the log only fills those that it has.
-    return (
-      freeBytes >= SEGMENT_BYTES && freeBytes - SEGMENT_BYTES - bytes < RESERVED_SNAPSHOT_SHARE * likelyBytes
-    );
   }
 
   /** Unknown free space is no reason to fail: a write fails on its own if the disk is full. */

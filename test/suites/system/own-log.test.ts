@@ -89,27 +89,6 @@ describe.runIf(canMount())('the library', () => {
     expect(store.get('k31')?.slice(0, 4)).toBe('319x');
   });
 
-  test('is writable again after deleting four fifths of the data that has filled the disk', async () => {
-    const directory = smallDirectory();
-    let count = 0;
-    {
-      await using store = await open(directory);
-      const fill = async (): Promise<void> => {
-        for (;;) await store.set(`k${count++}`, VALUE);
-      };
-      await expect(fill()).rejects.toMatchObject({ code: 'DISK' });
-      for (const kept = Math.floor(count / 5); count > kept; )
-        await store.delete(`k${--count}`).catch(() => false);
-      for (let round = 0; round < 40; round++) await store.set('k0', `${round}${VALUE}`);
-    }
-    await using store = await open(directory);
-    expect([store.get('k0')?.slice(0, 3), store.has(`k${count - 1}`), store.has(`k${count}`)]).toEqual([
-      '39x',
-      true,
-      false,
-    ]);
-  });
-
   test.for([0, 200])('is writable again after clearing a full disk with %i queued writes', async (queued) => {
     const directory = smallDirectory();
     {
