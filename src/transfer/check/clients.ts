@@ -118,7 +118,7 @@ async function whyUnsuitable(
   const [port, master] = [info.get('raft_sentinel_port'), sentinels[0]?.master];
   if (master === undefined)
     return written instanceof ReplyError && written.code === 'MOVED'
-      ? 'clients of a single Redis get MOVED at followers; start the nodes with --cluster-enabled no'
+      ? 'clients of a single Redis get MOVED at followers; start the nodes with --cluster-enabled no or --standalone'
       : null;
   if (port === undefined) throw new CommandError(`${nameOf(address)} does not report its Sentinel port`);
   if (port === '0')
