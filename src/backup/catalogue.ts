@@ -116,6 +116,11 @@ export class Catalogue {
     return this.logs.reduce((most, { last }) => Math.max(most, last), this.#mark?.last ?? 0);
   }
 
+  /** The timestamp up to which the log has been archived; 0 if there are only backups. */
+  get logTime(): number {
+    return this.logs.reduce((latest, { time }) => Math.max(latest, time), this.#mark?.time ?? 0);
+  }
+
   chainFrom(backup: ArchiveFile): Chain {
     const logs: ArchiveFile[] = [];
     let { last, time } = backup;
