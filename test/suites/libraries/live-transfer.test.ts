@@ -60,7 +60,8 @@ test('BullMQ moves to the cluster and back, and completes every accepted job', a
     return stopAfterTest(startKvorum(local.split(' ')));
   }
   async function complete(expected: string): Promise<void> {
-    expect(await step(expected).ended).toMatchObject({ code: 0 });
+    const { code, out, err } = await step(expected).ended;
+    expect(code, out + err).toBe(0);
   }
   async function follow(expected: string): Promise<void> {
     const [copier, count] = [step(expected), accepted.size];
