@@ -6,6 +6,8 @@ import { type Call, keysOf, mayWait } from './command.ts';
 import { estimatedSteps, wholeValues } from './estimate.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { StateMachine } from './state-machine.ts';
+import type { Collection } from './types/collection.ts';
+import { Hash } from './types/hash.ts';
 import { isString } from './types/value.ts';
 
 /** Values up to this size count in full. A reply may hold much or little of a larger one. */
@@ -41,12 +43,17 @@ function poppedBytes(keyspace: Keyspace, { command, args }: Call): number {
     const value = keyspace.peek(key)?.value;
     if (value === undefined) continue;
     if (isString(value)) return value.length;
-    const size = 'size' in value ? Number(value.size) : 1;
     const { share, bytesMax } = BLOCKING_POP;
     const least = mayWait(command, args) ? Math.min(share * value.bytes, bytesMax) : 0;
-    return Math.ceil(Math.max(least, value.bytes / Math.max(1, size)));
+    return Math.ceil(Math.max(least, value.bytes / Math.max(1, elementCount(value))));
   }
   return 0;
+}
+
+/** Includes expired hash fields, as the value's `bytes` does. */
+function elementCount(value: Collection): number {
+  if (value instanceof Hash) return value.size(0);
+  return 'size' in value && typeof value.size === 'number' ? value.size : 1;
 }
 
 /** Returns about how many bytes a write may add to a value: its arguments, or what it copies or generates. */

@@ -72,6 +72,24 @@ const ROWS: Record<string, Row> = {
   'short scripts of several kinds': {
     step: (key, n) => [[`EVAL return(redis.call('INCR',KEYS[1]))--${n % 10} 1 ${key}`, n]],
   },
+  'pops of every type': {
+    setup: (key) => [
+      `HSET ${key}h ${words(100, (n) => `${n} ${n}`)}`,
+      `RPUSH ${key}l ${words(100, String)}`,
+      `SADD ${key}s ${words(100, String)}`,
+      `ZADD ${key}z ${words(100, (n) => `${n} ${n}`)}`,
+    ],
+    step: (key, n) => [
+      [`HGETDEL ${key}h FIELDS 1 ${n}`, [String(n)]],
+      [`LPOP ${key}l`, String(n)],
+      [`SMOVE ${key}s ${key}t ${n}`, 1],
+      [`ZPOPMIN ${key}z`, [String(n), String(n)]],
+    ],
+  },
+  'renames of a hash': {
+    setup: (key) => [`HSET ${key}:0 field value`],
+    step: (key, n) => [[`RENAME ${key}:${n - 1} ${key}:${n}`, 'OK']],
+  },
   'blocking pops that find data': {
     setup: (key) => [`RPUSH ${key} ${words(100, String)}`],
     step: (key, n) => [[`BLPOP ${key} 0`, [key, String(n)]]],
