@@ -215,14 +215,13 @@ const scenarios: Record<string, Scenario> = {
     for (const [at, socket] of sockets.entries()) socket.write(`BLPOP q${at % 100} 0\r\n`);
     await until('all clients to block again', async () => (await blocked()) === `${CLIENTS}`);
     from = performance.now();
-    const rejected = repliesOf(sockets, (text) => text.startsWith('-') && text.endsWith('\r\n'));
+    const closed = Promise.all(sockets.map((socket) => once(socket, 'close')));
     const other = stage.cluster.nodes.find((node) => node !== stage.leader);
     await request(stage.leader, 'POST /v1/cluster/transfer', { to: other?.id });
-    const errors = new Set((await rejected).map((text) => text.split(' ')[0]));
+    await closed;
     log(
-      `leadership transfer to ${other?.id}: all ${CLIENTS} clients receive ${[...errors].join(', ')} within ${seconds(from)}`,
+      `leadership transfer to ${other?.id}: all ${CLIENTS} clients are disconnected within ${seconds(from)}`,
     );
-    for (const socket of sockets) socket.destroy();
   },
 
   async lua(stage, log) {
@@ -281,6 +280,8 @@ function probe(node: NodeProcess, request: readonly string[]): () => Promise<num
     }
     client.close();
   })();
+  // A scenario that fails stops the nodes. The lost connection must not hide its error.
+  done.catch(() => {});
   return async () => {
     stopped.abort();
     await done;
