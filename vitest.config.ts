@@ -14,25 +14,31 @@ const PROCESSES = {
   maxWorkers: 2,
 };
 
-/** Tests that leave no timer, socket or mock behind can share a worker, and load the sources only once. */
-const SHARING = [
-  'src/{backup,common,files,formats,raft,store,wal}/**/*.test.ts',
-  'src/cli/{backup,dev,repl,shard}/**/*.test.ts',
-  'src/server/{access,activity,console,health,rescue,sentinel,shards,transactions,watch}/**/*.test.ts',
-  'test/suites/unit/**/*.test.ts',
+/**
+ * These tests mock modules, measure memory, or leave timers, sockets or handlers behind, so each file gets a
+ * new process. The other unit tests share a worker, and load the sources only once.
+ */
+const ISOLATED = [
+  'src/{client,memory,transfer,transport}/**/*.test.ts',
+  'src/cli/{check,cluster,command-tree,compiler-flags,program,recover,status}.test.ts',
+  'src/cli/{shell,target,transfer}/*.test.ts',
+  'src/embedded/{capacity,edges,replay,store,v8-limits}.test.ts',
+  'src/server/{log,server}.test.ts',
+  'src/server/{cluster,metrics,resp}/*.test.ts',
 ];
 /** Only `.ci/full` runs these. */
 const SLOW = '**/*.slow.test.ts';
 
 /** Tests live beside what they test (`src`) or in a folder per kind of environment (`test/suites`). */
 const PROJECTS: readonly Project[] = [
-  { name: 'unit-shared', include: SHARING, exclude: [SLOW], ...IN_PROCESS, isolate: false },
   {
-    name: 'unit',
-    include: ['src/**/*.test.ts'],
-    exclude: [SLOW, ...SHARING],
+    name: 'unit-shared',
+    include: ['{src,test/suites/unit}/**/*.test.ts'],
+    exclude: [SLOW, ...ISOLATED],
     ...IN_PROCESS,
+    isolate: false,
   },
+  { name: 'unit', include: ISOLATED, exclude: [SLOW], ...IN_PROCESS },
   { name: 'sim', include: ['test/sim/**/*.test.ts'], exclude: [SLOW], ...IN_PROCESS, isolate: false },
   { name: 'slow', include: [`{src,test/suites/unit,test/sim}/${SLOW}`], ...IN_PROCESS, testTimeout: 180_000 },
   { name: 'integration', include: ['test/suites/integration/*.test.ts'], ...PROCESSES },

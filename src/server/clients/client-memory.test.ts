@@ -198,7 +198,8 @@ test('a reservation lasts until all replies of its response are counted', async 
     proxy: true,
     forwarder: { submit: (request) => void sent.push(request) },
   });
-  (await connectTo(port)).request('GET a', 'GET b');
+  const reader = await connectTo(port);
+  reader.request('GET a', 'GET b');
   await expect.poll(() => sent.length).toBe(2);
   const { client } = sent[0]!;
   client.flowControl!.replyLimit!.withheld(MAX / 2);
@@ -209,6 +210,8 @@ test('a reservation lasts until all replies of its response are counted', async 
   reportOutcome(sent[0]!, REPLIED);
   expect([counted.mock.calls, client.flowControl!.replyLimit!.isGranted]).toEqual([[], false]);
   await expect.poll(() => counted.mock.calls).toEqual([[-MAX / 2]]);
+  // After an orderly close, the port would wait for the second reply before it stops.
+  reader.socket.resetAndDestroy();
 });
 
 test('clients with stalled partial requests are disconnected, unless they set CLIENT NO-EVICT', async () => {

@@ -29,6 +29,8 @@ test('an isolated node disconnects subscribers, blocked clients and tracking cli
 test.each(['open', 'closing'])(
   'an isolated node ends the %s connection of a pop without an outcome',
   async (state) => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
     const engine = new FakeEngine();
     const submit = vi.spyOn(engine, 'submit').mockImplementation(() => {});
     const port = await openPort(engine);
@@ -36,6 +38,7 @@ test.each(['open', 'closing'])(
     await expect.poll(() => submit).toHaveBeenCalled();
     if (state === 'closing') port.closeClients();
     engine.freshness = 'isolated';
+    vi.advanceTimersByTime(3000);
     await expect.poll(() => port.connections.size).toBe(0);
   },
 );

@@ -1,4 +1,4 @@
-/** The examples of the guides that are too slow for `guides.test.ts`. */
+/** The examples of the guides that need more than the node of `single-node-guides.test.ts`. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
