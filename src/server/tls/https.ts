@@ -1,4 +1,5 @@
 /** Puts TLS in front of the HTTP server. */
+import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { REJECTION_HEADER } from '../../transport/identity.ts';
@@ -40,5 +41,18 @@ export function addTls(
   });
   server.removeAllListeners('connection');
   server.on('connection', (socket: Socket) => acceptor.accept(socket, tls.allowPlain));
+  deferClientErrors(server);
   app.addHook('preClose', async () => acceptor.close());
+}
+
+/**
+ * Fastify writes the response to an invalid request, and destroys the socket at once. That discards the
+ * response if TLS has already written in this turn of the event loop, as it does at the end of a handshake.
+ */
+function deferClientErrors(server: Server): void {
+  const listeners = server.listeners('clientError');
+  server.removeAllListeners('clientError');
+  server.on('clientError', (error, socket) => {
+    setImmediate(() => listeners.forEach((listener) => listener.call(server, error, socket)));
+  });
 }

@@ -331,8 +331,10 @@ test.runIf(hasTool('openssl'))(
       [`repl --url ${httpPort} --tls PING`, 'PONG'],
       [`lock job --url ${tlsPort} --tls -- echo held`, 'held'],
       [`locks --url rediss://localhost:${tlsPort}`, 'no locks'],
-    ] as const)
-      expect(await cli(line, env)).toMatchObject({ code: 0, out: expect.stringContaining(out) });
+    ] as const) {
+      const exit = await cli(line, env);
+      expect(exit, exit.err).toMatchObject({ code: 0, out: expect.stringContaining(out) });
+    }
     expect((await cli(`status --url ${tlsPort}`, env)).err).toContain('needs TLS');
   },
 );
