@@ -70,6 +70,16 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
   const administer = async (line: string): Promise<void> =>
     expect(await resp(port, anonymous, 'AUTH pw', line)).toMatch(/^\+OK\r\n[+:]/);
 
+  test('an invalid HTTP request gets its error, even directly after another write to its socket', async () => {
+    await start();
+    const socket = connectTls({ port: httpPort, host: '127.0.0.1', ca: ca.cert });
+    const headers = ['host: localhost', 'expect: 100-continue', 'transfer-encoding: chunked'];
+    const login = `authorization: Basic ${btoa('default:pw')}`;
+    socket.write(['PUT /v1/kv/a HTTP/1.1', ...headers, login, '', 'no chunk size', ''].join('\r\n'));
+    const responses = (await socket.toArray()).join('');
+    expect(responses.match(/HTTP\/1.1 \d+/g)).toEqual(['HTTP/1.1 100', 'HTTP/1.1 400']);
+  });
+
   test('rejects unauthenticated clients on both ports, including those with self-signed or expired certificates', async () => {
     await start({ clusterSecret: 'secret', tlsCertUsers: true });
     const forged = { ...anonymous, ...issue(root, null, 'default', AS_NODE) };
