@@ -46,7 +46,7 @@ export function addTls(
 }
 
 /**
- * Fastify writes the response to an invalid request, and destroys the socket at once. That discards the
+ * Fastify writes the response to an invalid request, and destroys the socket immediately. That discards the
  * response if TLS has already written in this turn of the event loop, as it does at the end of a handshake.
  */
 function deferClientErrors(server: Server): void {
