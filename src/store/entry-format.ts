@@ -114,6 +114,11 @@ export const FORMAT_OF = {
   fieldTtlPermissions: 10,
   /** The scripts that EVAL caches are limited in number. */
   scriptEviction: 10,
+
+  /**
+   * Members forward requests over a long-lived connection, and blocked clients wait in the leader's queue.
+   */
+  forwardingChannel: 11,
 } as const;
 
 /** Newest format that this release reads. */

@@ -38,6 +38,7 @@
  * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; two-phase commit |
  * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
+ * | 11 | no new syntax; members forward requests over a long-lived connection |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
