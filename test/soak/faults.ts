@@ -5,7 +5,7 @@ import type { Processes } from '../support/faults/processes.ts';
 import type { Cluster, NodeProcess } from '../support/nodes/cluster.ts';
 import { change, voters } from '../support/nodes/members.ts';
 import type { Random } from '../sim/random.ts';
-import { until } from '../support/wait.ts';
+import { until, waitFor } from '../support/wait.ts';
 
 export const CLOCK_JUMP_MS_MAX: number = 24 * 3_600_000;
 
@@ -118,7 +118,10 @@ function badDisk(state: 'slow' | 'hung'): Plan {
     );
 }
 
-const remove = (cluster: Cluster, { id }: Machine) => change(cluster, `DELETE /v1/cluster/members/${id}`);
+const memberIdOf = async (node: Machine) =>
+  (await waitFor(`the status of ${node.id}`, () => statusOf(node))).id;
+const remove = async (cluster: Cluster, node: Machine) =>
+  change(cluster, `DELETE /v1/cluster/members/${await memberIdOf(node)}`);
 
 async function learner({ machines, cluster }: ProcessTarget): Promise<Fault> {
   const newcomer = await machines.join(await cluster.leader(), { KVORUM_LEARNER: 'true' });
@@ -136,7 +139,10 @@ function replacement(removesFirst: boolean): Plan {
     const leader = await cluster.leader();
     const old = random.pick(except(shard, [leader]));
     const ids = except(shard, [old]).map(({ id }) => id);
-    const newcomer = await machines.join(leader, removesFirst ? {} : { KVORUM_REPLACE: old.id });
+    const newcomer = await machines.join(
+      leader,
+      removesFirst ? {} : { KVORUM_REPLACE: await memberIdOf(old) },
+    );
     const begin = async (): Promise<void> => {
       if (removesFirst) {
         await remove(cluster, old);

@@ -5,6 +5,8 @@ import { join } from 'node:path';
 import { Cluster as IoredisCluster, Redis, type RedisOptions } from 'ioredis';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
 import { Cluster } from './nodes/cluster.ts';
+import { loginOf } from './nodes/credentials.ts';
+import { InstalledCluster } from './nodes/installed.ts';
 import { type Program, stopProcess } from './processes.ts';
 import { type Address, RespClient } from './resp-client.ts';
 
@@ -22,7 +24,22 @@ export function startCluster(size: number, args?: readonly string[], main?: stri
 
 /** Returns a cluster that is started before the tests of the current file or `describe`, which share it. */
 export function suiteCluster(size: number, args?: readonly string[]): Cluster {
-  const cluster = new Cluster(args);
+  return shareInSuite(new Cluster(args), size);
+}
+
+/** Starts three nodes from the files of `kvorum init` for this test. */
+export function startInstalled(args?: readonly string[], main?: string): Promise<InstalledCluster> {
+  const cluster = new InstalledCluster(args, main);
+  onTestFinished(() => cluster.stop());
+  return cluster.bootstrap();
+}
+
+/** Like {@link suiteCluster}, from the files of `kvorum init`. */
+export function suiteInstalled(args?: readonly string[], size: number = 3): InstalledCluster {
+  return shareInSuite(new InstalledCluster(args), size);
+}
+
+function shareInSuite<Shared extends Cluster>(cluster: Shared, size: number): Shared {
   beforeAll(async () => void (await cluster.bootstrap(size)));
   afterAll(() => cluster.stop());
   return cluster;
@@ -35,8 +52,8 @@ export async function connectTo(node: Address): Promise<RespClient> {
 }
 
 /** Returns a non-cluster ioredis client of one node. */
-export function ioredisOf({ port }: Address, options: IoredisOptions = {}): Redis {
-  return disconnectAfterTest(new Redis(port, '127.0.0.1', options));
+export function ioredisOf(node: Address, options: IoredisOptions = {}): Redis {
+  return disconnectAfterTest(new Redis(node.port, '127.0.0.1', { ...loginOf(node), ...options }));
 }
 
 /** Returns an ioredis cluster client that starts from these nodes. */
@@ -45,7 +62,8 @@ export function ioredisClusterOf(
   options: ConstructorParameters<typeof IoredisCluster>[1] = {},
 ): IoredisCluster {
   const addresses = nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
-  return disconnectAfterTest(new IoredisCluster(addresses, options));
+  const redisOptions = { ...loginOf(nodes[0] ?? {}), ...options.redisOptions };
+  return disconnectAfterTest(new IoredisCluster(addresses, { ...options, redisOptions }));
 }
 
 type IoredisOptions = Omit<RedisOptions, 'replyMapping'>;

@@ -5,9 +5,11 @@
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import type { Secured } from './nodes/credentials.ts';
 
 /** A port on 127.0.0.1. */
-export interface Address {
+export interface Address extends Secured {
   readonly port: number;
 }
 
@@ -68,7 +70,10 @@ export class RespClient {
     });
   }
 
-  /** Rejects if the connection is not established within a second. `path` is that of a Unix socket. */
+  /**
+   * Rejects if the connection is not established within a second. `path` is that of a Unix socket. With
+   * credentials, it then starts TLS and logs in.
+   */
   static async connect(
     to: (Address & { readonly localAddress?: string }) | { readonly path: string },
   ): Promise<RespClient> {
@@ -81,7 +86,13 @@ export class RespClient {
       socket.on('error', () => {}),
       'connect',
     ).finally(() => clearTimeout(timer));
-    return new RespClient(socket);
+    if ('path' in to || to.credentials === undefined) return new RespClient(socket);
+    const { ca, password } = to.credentials;
+    const client = new RespClient(connectTls({ socket, host: '127.0.0.1', ca }).on('error', () => {}));
+    const reply = await client.call<string>('AUTH', password);
+    if (reply === 'OK') return client;
+    client.close();
+    throw new Error(reply.slice(1));
   }
 
   get closed(): boolean {

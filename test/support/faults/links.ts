@@ -5,10 +5,13 @@
  * A fault affects a connection as a firewall does: the connection stays open, but no bytes pass in one
  * direction or in both. When the fault ends the bytes are delivered, as if TCP had retransmitted dropped
  * packets. The identity header of the first request shows which node opened a connection. A request without
- * that header is anonymous, and only the faults of its receiver hold it back.
+ * that header is anonymous, and only the faults of its receiver hold it back. To read the header, the
+ * proxy of a node with TLS decrypts the traffic, and uses that node's certificate on both sides.
  */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import * as tls from 'node:tls';
+import { nodeIdOf } from '../nodes/cluster.ts';
 import type { Direction, Machine } from './machines.ts';
 
 const SENDER = /\r\nx-kvorum-node: *([^\r]+)\r\n/i;
@@ -33,14 +36,17 @@ export class Links {
   readonly #blockedSenders = new Map<string | null, Set<string | null>>();
 
   /** Starts the proxy for a node's HTTP port. Returns the proxy's URL. */
-  async proxy({ id, httpPort }: Machine): Promise<string> {
-    const proxy = createServer({ allowHalfOpen: true, noDelay: true }, (caller) =>
-      this.#accept(id, httpPort, caller),
-    );
+  async proxy({ id, httpPort }: Machine, certificate?: tls.SecureContextOptions): Promise<string> {
+    const options = { allowHalfOpen: true, noDelay: true, ...certificate };
+    const target = { ...options, host: '127.0.0.1', port: httpPort };
+    const dial = () => (certificate === undefined ? connect(target) : tls.connect(target).setNoDelay());
+    const accept = (caller: Socket) => this.#accept(id, dial, caller);
+    const proxy =
+      certificate === undefined ? createServer(options, accept) : tls.createServer(options, accept);
     proxy.listen(0, '127.0.0.1');
     await once(proxy, 'listening');
     this.#proxies.push(proxy);
-    return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    return `${certificate === undefined ? 'http' : 'https'}://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
   }
 
   /** Holds back all traffic between this node and the others from now on. */
@@ -84,7 +90,7 @@ export class Links {
     await Promise.all(this.#proxies.filter((proxy) => proxy.listening).map((proxy) => once(proxy, 'close')));
   }
 
-  #accept(to: string, target: number, caller: Socket): void {
+  #accept(to: string, dial: () => Socket, caller: Socket): void {
     if (this.#disconnected.has(to)) {
       caller.destroy();
       return;
@@ -96,15 +102,15 @@ export class Links {
       if (!head.includes('\r\n\r\n') && head.length < HEAD_BYTES_MAX) return;
       caller.off('data', onData);
       caller.pause();
-      const from = SENDER.exec(head)?.[1]?.trim() ?? null;
+      const sender = SENDER.exec(head)?.[1]?.trim();
+      const from = sender === undefined ? null : nodeIdOf(sender);
       if (from !== null && this.#disconnected.has(from)) caller.destroy();
-      else this.#join(from, to, caller, target, head);
+      else this.#join(from, to, caller, dial(), head);
     };
     caller.on('data', onData);
   }
 
-  #join(from: string | null, to: string, caller: Socket, target: number, head: string): void {
-    const called = connect({ port: target, host: '127.0.0.1', allowHalfOpen: true, noDelay: true });
+  #join(from: string | null, to: string, caller: Socket, called: Socket, head: string): void {
     called.pause();
     const there: Flow = { from, to, source: caller, sink: called };
     const back: Flow = { from: to, to: from, source: called, sink: caller };

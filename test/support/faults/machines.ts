@@ -5,9 +5,10 @@
  */
 import type { StatusReply } from '../../../src/cli/node-report.ts';
 import { findLeader, jsonOf, request } from '../nodes/cluster.ts';
+import type { Secured } from '../nodes/credentials.ts';
 import { until, waitFor } from '../wait.ts';
 
-export interface Machine {
+export interface Machine extends Secured {
   readonly id: string;
   /** Port on 127.0.0.1 for Redis clients. Stays the same over restarts and faults. */
   readonly port: number;

@@ -3,6 +3,8 @@ import { mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { cp, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Cluster, type NodeProcess, request, urlOf } from '../nodes/cluster.ts';
+import { environmentOf } from '../nodes/credentials.ts';
+import { InstalledCluster } from '../nodes/installed.ts';
 import { Sharded } from '../nodes/sharded.ts';
 import { MAIN } from '../build.ts';
 import { run } from '../processes.ts';
@@ -18,6 +20,8 @@ const PRELOADS = { clock: './wrong-clock.ts', disk: './slow-disk.ts', trap: '../
 export interface ProcessOptions extends MachineOptions {
   /** Additional flags of all nodes. */
   readonly args?: readonly string[];
+  /** Runs the nodes from the files of `kvorum init`, which describe only one shard. */
+  readonly installed?: boolean;
   readonly login?: Sharded['login'];
   /** Omits the proxies, which saves CPU time but rules out network faults. */
   readonly direct?: boolean;
@@ -40,6 +44,7 @@ export class Processes implements Machines {
   readonly sharded: Sharded;
   readonly #links = new Links();
   readonly #options: ProcessOptions;
+  readonly #main: string;
   readonly #mounted = new Set<string>();
   #added = 0;
   /** How far the clocks without a skew are ahead of real time, in ms. */
@@ -48,7 +53,10 @@ export class Processes implements Machines {
 
   private constructor(options: ProcessOptions) {
     this.#options = options;
-    this.clusters = Array.from({ length: options.clusters ?? 1 }, () => new Cluster(options.args));
+    this.#main = options.dist === undefined ? MAIN : join(options.dist, 'cli/main.js');
+    this.clusters = Array.from({ length: options.clusters ?? 1 }, () =>
+      options.installed === true ? new InstalledCluster(options.args, this.#main) : new Cluster(options.args),
+    );
     this.sharded = new Sharded(...this.clusters);
     this.sharded.login = options.login ?? [];
   }
@@ -83,15 +91,17 @@ export class Processes implements Machines {
 
   /** Resolves to the URL at which the other nodes reach this one. */
   async #prepare(node: NodeProcess, settings?: Settings): Promise<string> {
-    const { direct, dist, ownDisks, preloads = [] } = this.#options;
+    const { direct, ownDisks, preloads = [] } = this.#options;
     this.#added += 1;
     if (ownDisks === true) {
       mkdirSync(node.directory);
       await mountDisk(node.directory, process.getuid?.() ?? 0);
       this.#mounted.add(node.directory);
     }
-    const url = direct === true ? urlOf(node) : await this.#links.proxy(node);
-    node.main = dist === undefined ? MAIN : join(dist, 'cli/main.js');
+    const cluster = this.#clusterOf(node);
+    const certificate = cluster instanceof InstalledCluster ? cluster.certificateOf(node) : undefined;
+    const url = direct === true ? urlOf(node) : await this.#links.proxy(node, certificate);
+    node.main = this.#main;
     node.env = { KVORUM_HTTP_URL: url, ...settings };
     node.nodeArgs = preloads.map((name) => preload(name, `${node.directory}.${name}`));
     this.skewClock(node, 0);
@@ -197,7 +207,7 @@ export class Processes implements Machines {
   }
 
   kvorum(node: NodeProcess, ...args: readonly string[]): Promise<string> {
-    return run(process.execPath, [node.main, ...args, '--url', urlOf(node)]);
+    return run(process.execPath, [node.main, ...args, '--url', urlOf(node)], { env: environmentOf(node) });
   }
 
   log(node: NodeProcess): Promise<string> {

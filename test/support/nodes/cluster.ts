@@ -16,6 +16,7 @@ import { nodeLogs, registerLog } from '../node-logs.ts';
 import { freePort } from '../ports.ts';
 import { hasExited, startLogged, stopProcess } from '../processes.ts';
 import { until, waitFor } from '../wait.ts';
+import type { Credentials } from './credentials.ts';
 
 const POLL_MS = 25;
 /** Timeout for the nodes to reach the same index at the end of a test, in ms. */
@@ -42,7 +43,10 @@ export interface NodeProcess {
   /** Added to the inherited environment. */
   env: NodeJS.ProcessEnv;
   process: ChildProcess | null;
+  credentials?: Credentials | undefined;
 }
+
+export type HttpAddress = Pick<NodeProcess, 'httpPort' | 'credentials'>;
 
 export class Cluster {
   readonly nodes: NodeProcess[] = [];
@@ -54,7 +58,6 @@ export class Cluster {
   readonly #args: readonly string[];
   readonly #keepLogs: (() => void)[] = [];
   #root: string | null = null;
-  #agent: Agent | null = null;
 
   /** Creates a cluster without nodes. All nodes that are added to it get these extra arguments. */
   constructor(args: readonly string[] = []) {
@@ -159,11 +162,23 @@ export class Cluster {
 
   /** Starts a node's process without waiting for the result. */
   spawn(node: NodeProcess): ChildProcess {
-    const args = [...node.nodeArgs, node.main, 'serve', ...flagsOf(node), ...node.entry, ...this.#args];
+    const args = [
+      ...node.nodeArgs,
+      node.main,
+      'serve',
+      ...this.argumentsOf(node),
+      ...node.entry,
+      ...this.#args,
+    ];
     const child = (node.process = startLogged(process.execPath, args, node.logFile, node.env));
     return child.once('exit', () => {
       if (node.process === child) this.crashed.add(node);
     });
+  }
+
+  /** Returns the arguments of `kvorum serve` that give a node its identity, addresses and directories. */
+  protected argumentsOf(node: NodeProcess): string[] {
+    return flagsOf(node);
   }
 
   /** Waits for a node to exit on its own. Resolves to its exit code. */
@@ -212,17 +227,11 @@ export class Cluster {
   }
 
   /** Like {@link request}, with the cluster secret and TLS if the node was started with them. */
-  async request(node: NodeProcess, line: string, body?: unknown, timeoutMs?: number): Promise<Response> {
+  request(node: NodeProcess, line: string, body?: unknown, timeoutMs?: number): Promise<Response> {
     const args = [...node.entry, ...this.#args];
     const secret = args.find((_, at) => args[at - 1] === '--cluster-secret');
-    if (!args.includes('--tls-cert')) return request(node, line, body, { secret, timeoutMs });
-    const undici = await import('undici');
-    const dispatcher = (this.#agent ??= new undici.Agent({ connect: { ca: this.ca } }));
-    const [path, init] = requestOf(line, body, { secret, timeoutMs });
-    return undici.fetch(`https://127.0.0.1:${node.httpPort}${path}`, {
-      ...init,
-      dispatcher,
-    }) as Promise<Response>;
+    const ca = args.includes('--tls-cert') ? this.ca : undefined;
+    return request(node, line, body, { secret, ca, timeoutMs });
   }
 
   /** Waits for a leader that can commit, and returns it. */
@@ -326,26 +335,31 @@ export async function findLeader<Node>(
 
 interface RequestOptions {
   readonly secret?: string | undefined;
+  readonly ca?: string | undefined;
   readonly timeoutMs?: number | undefined;
 }
 
+/** By the CAs that they trust. */
+const agents = new Map<string, Agent>();
+
 /** Sends an HTTP request. `line` is the method and the path, and `body` is sent as JSON. */
-export function request(
-  node: Pick<NodeProcess, 'httpPort'>,
+export async function request(
+  node: HttpAddress,
   line: string,
   body?: unknown,
-  options?: RequestOptions,
+  { secret = node.credentials?.secret, ca = node.credentials?.ca, timeoutMs }: RequestOptions = {},
 ): Promise<Response> {
-  const [path, init] = requestOf(line, body, options);
-  return fetch(urlOf(node) + path, init);
-}
-
-function requestOf(line: string, body: unknown, { secret, timeoutMs }: RequestOptions = {}) {
   const [method = '', path = ''] = line.split(' ');
   const headers: Record<string, string> = secret === undefined ? {} : { authorization: `Bearer ${secret}` };
   if (body !== undefined) headers['content-type'] = 'application/json';
   const signal = timeoutMs === undefined ? null : AbortSignal.timeout(timeoutMs);
-  return [path, { method, headers, signal, body: JSON.stringify(body) ?? null }] as const;
+  const init = { method, headers, signal, body: JSON.stringify(body) ?? null };
+  if (ca === undefined) return fetch(urlOf(node) + path, init);
+  const undici = await import('undici');
+  const dispatcher = agents.get(ca) ?? new undici.Agent({ connect: { ca } });
+  agents.set(ca, dispatcher);
+  const url = `https://127.0.0.1:${node.httpPort}${path}`;
+  return undici.fetch(url, { ...init, dispatcher }) as Promise<Response>;
 }
 
 /** Resolves to the body of a successful response, or to `null` if the request fails in any way. */
@@ -360,13 +374,18 @@ export async function isReady(node: NodeProcess): Promise<boolean> {
 
 /** Returns a node's metrics by series, without the prefix `kvorum_`. */
 export async function scrape(node: NodeProcess): Promise<Record<string, number>> {
-  const lines = (await (await fetch(`${urlOf(node)}/metrics`)).text()).matchAll(/^kvorum_(.*) (\S+)$/gm);
+  const lines = (await (await request(node, 'GET /metrics')).text()).matchAll(/^kvorum_(.*) (\S+)$/gm);
   return Object.fromEntries(Array.from(lines, ([, series = '', value]) => [series, Number(value)]));
 }
 
 /** Returns a node's HTTP address. */
-export function urlOf({ httpPort }: Pick<NodeProcess, 'httpPort'>): string {
-  return `http://127.0.0.1:${httpPort}`;
+export function urlOf({ httpPort, credentials }: HttpAddress): string {
+  return `${credentials === undefined ? 'http' : 'https'}://127.0.0.1:${httpPort}`;
+}
+
+/** Returns the {@link NodeProcess.id} of a member. With `--id auto`, a member's id has a random suffix. */
+export function nodeIdOf(memberId: string): string {
+  return memberId.replace(/-[\da-f]{8}$/, '');
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Runs HAProxy with deploy/haproxy/haproxy.cfg, in which only the addresses are replaced. */
+/** Runs HAProxy with deploy/haproxy/haproxy.cfg or a similar file, and replaces only the addresses. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../ports.ts';
@@ -6,13 +6,14 @@ import { hasExited, Program } from '../processes.ts';
 import { RespClient } from '../resp-client.ts';
 import { until } from '../wait.ts';
 import type { Cluster } from './cluster.ts';
+import type { Secured } from './credentials.ts';
 
 export const HAPROXY_CONFIG: string = readFileSync(
   new URL('../../../deploy/haproxy/haproxy.cfg', import.meta.url),
   'utf8',
 );
 
-export interface Haproxy extends AsyncDisposable {
+export interface Haproxy extends AsyncDisposable, Secured {
   readonly port: number;
   readonly httpPort: number;
   readonly program: Program;
@@ -20,12 +21,12 @@ export interface Haproxy extends AsyncDisposable {
 
 /** `host`: that of all nodes. Servers for which there is no node are removed. */
 export async function startHaproxy(
-  { nodes, root }: Cluster,
+  { nodes, root }: Pick<Cluster, 'nodes' | 'root'>,
   config: string = HAPROXY_CONFIG,
   host = '127.0.0.1',
 ): Promise<Haproxy> {
   const [port, httpPort] = [await freePort(), await freePort()];
-  const file = join(root, 'haproxy.cfg');
+  const file = join(root, `haproxy-${port}.cfg`);
   let text = config.replace(':6379', `127.0.0.1:${port}`).replace(':7379', `127.0.0.1:${httpPort}`);
   for (const node of nodes)
     text = text
@@ -46,5 +47,5 @@ export async function startHaproxy(
     process.off('exit', kill);
     await program.stop();
   };
-  return { port, httpPort, program, [Symbol.asyncDispose]: dispose };
+  return { port, httpPort, credentials: nodes[0]?.credentials, program, [Symbol.asyncDispose]: dispose };
 }

@@ -1,7 +1,7 @@
 /** Changes the membership of a cluster of processes, and waits for the result. */
 import type { ClusterView } from '../../../src/server/engine/status-view.ts';
 import { until } from '../wait.ts';
-import { type Cluster, jsonOf, request } from './cluster.ts';
+import { type Cluster, type HttpAddress, jsonOf, nodeIdOf, request } from './cluster.ts';
 
 /** Requests a membership change from the leader's HTTP API, and retries until the change is done. */
 export async function change(cluster: Cluster, line: string): Promise<void> {
@@ -14,12 +14,12 @@ export async function change(cluster: Cluster, line: string): Promise<void> {
 
 /** Waits until exactly these nodes are the voters. */
 export async function voters(
-  cluster: { leader(): Promise<{ readonly httpPort: number }> },
+  cluster: { leader(): Promise<HttpAddress> },
   ids: readonly string[],
 ): Promise<void> {
   await until(`${ids.join(', ')} to be the voters`, async () => {
     const view = await jsonOf<ClusterView>(request(await cluster.leader(), 'GET /v1/cluster'));
-    const now = view?.configuration.voters.map(({ id }) => String(id));
+    const now = view?.configuration.voters.map(({ id }) => nodeIdOf(id));
     return view?.changing === false && now?.sort().join() === ids.toSorted().join();
   });
 }

@@ -1,0 +1,119 @@
+/**
+ * The cluster that operators install: nodes that run from the folders of `kvorum init`, with TLS, a password,
+ * a cluster secret and backups. Only addresses and paths are replaced, so that all nodes fit on 127.0.0.1.
+ *
+ * Each node has `credentials`, which `request`, `urlOf` and `RespClient` use. This file does not import
+ * Vitest, so soaks and benchmarks can use it too.
+ */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { SecureContextOptions } from 'node:tls';
+import { MAIN } from '../build.ts';
+import { run } from '../processes.ts';
+import { until } from '../wait.ts';
+import { Cluster, isReady, type NodeProcess, urlOf } from './cluster.ts';
+import type { Credentials } from './credentials.ts';
+import { type Haproxy, startHaproxy } from './haproxy.ts';
+
+/** Makes the followers redirect clients, as cluster clients expect. */
+export const REDIRECTING: readonly string[] = ['--cluster-enabled', 'yes'];
+
+export class InstalledCluster extends Cluster {
+  readonly #main: string;
+
+  /**
+   * `args` override the generated settings. `main` is the entry script that writes the files and runs them.
+   */
+  constructor(args?: readonly string[], main: string = MAIN) {
+    super(args);
+    this.#main = main;
+  }
+
+  /** Returns a path in the output of `kvorum init`. `folder` is a node's id or `operator`. */
+  file(folder: string, name: string): string {
+    return join(this.root, 'cluster', folder, name);
+  }
+
+  get credentials(): Credentials {
+    return {
+      ca: this.#read('operator', 'ca.crt'),
+      caFile: this.file('operator', 'ca.crt'),
+      password: this.#read('operator', 'password').trim(),
+      secret: this.#read('operator', 'cluster-secret').trim(),
+    };
+  }
+
+  certificateOf({ id }: NodeProcess): SecureContextOptions {
+    return {
+      ca: this.#read(id, 'ca.crt'),
+      cert: this.#read(id, 'node.crt'),
+      key: this.#read(id, 'node.key'),
+    };
+  }
+
+  backupsOf({ directory }: NodeProcess): string {
+    return `${directory}.backups`;
+  }
+
+  /** Starts HAProxy with the generated file. */
+  startHaproxy(): Promise<Haproxy> {
+    const root = this.file('operator', '');
+    return startHaproxy({ nodes: this.nodes, root }, this.#read('operator', 'haproxy.cfg'));
+  }
+
+  /** Also waits until every node is ready, as the load balancer does. */
+  override async bootstrap(size: number = 3, main: string = this.#main): Promise<this> {
+    await super.bootstrap(size, main);
+    for (const node of this.nodes) await until(`${node.id} to be ready`, () => isReady(node));
+    return this;
+  }
+
+  override async addPeers(
+    ...[size, reach, first = 1]: Parameters<Cluster['addPeers']>
+  ): Promise<NodeProcess[]> {
+    await this.#init(...Array.from({ length: size }, (_, at) => `n${first + at}`));
+    for (const node of await super.addPeers(size, reach, first)) mark(node.directory, 'new-cluster');
+    return this.nodes;
+  }
+
+  /** `id` must be the name that `kvorum init` gives the next node. */
+  override async add(id: string, entry?: readonly string[]): Promise<NodeProcess> {
+    if (!existsSync(this.file(id, ''))) await this.#init('--add', id);
+    const node = await super.add(id, entry);
+    node.main = this.#main;
+    node.credentials = this.credentials;
+    mark(this.backupsOf(node), 'kvorum-backups');
+    return node;
+  }
+
+  protected override argumentsOf(node: NodeProcess): string[] {
+    const { id, port, httpPort, directory, env } = node;
+    // The peers are in the node's `entry`, because a node that joins must have none.
+    writeFileSync(this.file(id, 'node.conf'), this.#read(id, 'node.conf').replace(/^peers .*\n/m, ''));
+    const settings = {
+      host: '127.0.0.1',
+      port,
+      'http-port': httpPort,
+      announce: `127.0.0.1:${port}`,
+      'http-url': env['KVORUM_HTTP_URL'] ?? urlOf(node),
+      'data-dir': directory,
+      'backup-to': this.backupsOf(node),
+    };
+    const flags = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, `${value}`]);
+    return [this.file(id, 'kvorum.conf'), ...flags];
+  }
+
+  #init(...args: readonly string[]): Promise<string> {
+    return run(process.execPath, [this.#main, 'init', '--dir', this.file('', ''), ...args]);
+  }
+
+  #read(folder: string, name: string): string {
+    return readFileSync(this.file(folder, name), 'utf8');
+  }
+}
+
+/** Creates a directory with a marker file, as `install.sh` does. */
+function mark(directory: string, marker: string): void {
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  writeFileSync(join(directory, marker), '');
+}
