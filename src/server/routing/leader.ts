@@ -5,8 +5,7 @@
  * A response waits for all requests of its RPC. So once one has run, those that still wait for a slice are
  * handed back too, and an RPC takes about one slice however many slow requests it holds.
  */
-import type { Denial } from '../../store/acl/permissions.ts';
-import type { Call, CommandSpec } from '../../store/command.ts';
+import type { Call } from '../../store/command.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
 import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
@@ -30,16 +29,13 @@ import {
   decodeRequests,
   encodeOutcomes,
   type ForwardedOutcome,
-  type Sender,
 } from './codec.ts';
 import type { Withdrawable } from './deadlines.ts';
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
 import { GROUP_LIMITS, type GroupLimits, submitGroup } from '../engine/submit-group.ts';
 import { PROXY_MODE, routeInShard } from './router.ts';
-import { deniedRequestOf } from '../access/acl-log.ts';
-import { type Requester, permittedTo } from '../access/permission.ts';
-import type { User, Users } from '../access/users.ts';
+import { ForwardedIdentity, type KnownUsers } from './forwarded-identity.ts';
 import { databaseAfter } from '../../store/commands/databases.ts';
 import { slotCommandOf } from '../../store/commands/cluster-keys.ts';
 
@@ -66,7 +62,7 @@ export function forwardedBytesMax(maxRequestBytes: number): number {
 
 /**
  * Runs the requests of one RPC. Rejects without running any if the bytes are not valid requests.
- * `deletedAt`: when a user was last deleted, as an index in the forwarding node's log: see {@link Sender}.
+ * `deletedAt`: when a user was last deleted, as an index in the forwarding node's log: see `Sender`.
  * `isAbandoned`: whether the forwarding node has stopped waiting for the response.
  */
 export async function runForwarded(
@@ -171,8 +167,6 @@ function show(engine: Pick<Engine, 'activity' | 'now'>, request: Request): void 
   }
 }
 
-export type KnownUsers = Pick<Users, 'get' | 'current' | 'deletedAt' | 'open' | 'aclLog'>;
-
 /** `deferrable`: a read that no write of its client follows. Only that can be repeated later. */
 type Role = 'write' | 'readBeforeWrite' | 'deferrable';
 
@@ -203,19 +197,14 @@ interface ForwardedPipeline {
 }
 
 /** Stands in for the client of one request. */
-class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester {
+class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
   readonly identity: ClientIdentity = this;
   readonly flowControl: FlowControl = this;
   readonly replyLimit = null;
-  readonly wait = null;
   outcome: ForwardedOutcome = NOT_LEADER;
   readonly pipeline: ForwardedPipeline;
   readonly group: RequestGroup;
   readonly #rpc: RpcState;
-  readonly #users: KnownUsers;
-  readonly #sender: Sender | null;
-  readonly #origin: readonly string[];
-  #user: User | undefined;
   /** Known when the reply is written. */
   #role: Role = 'deferrable';
   /** See `ClientLimits`. */
@@ -223,36 +212,12 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
   #encoder: ReplyEncoder | null = null;
   #microseconds = 0;
 
-  constructor(
-    rpc: RpcState,
-    pipeline: ForwardedPipeline,
-    users: KnownUsers,
-    { sender, origin, limits }: DecodedRequest,
-  ) {
+  constructor(rpc: RpcState, pipeline: ForwardedPipeline, users: KnownUsers, request: DecodedRequest) {
+    super(users, rpc.deletedAt, request);
     this.pipeline = pipeline;
     this.group = pipeline.group;
-    this.#replyBytesMax = limits?.replyBytesMax ?? 0;
-    this.#origin = origin;
+    this.#replyBytesMax = request.limits?.replyBytesMax ?? 0;
     this.#rpc = rpc;
-    this.#users = users;
-    this.#sender = sender;
-    this.#user = sender === null ? undefined : users.get(sender.user);
-  }
-
-  get remoteAddress(): string {
-    return this.#origin[0] ?? '';
-  }
-
-  get name(): string {
-    return this.#origin[1] ?? '';
-  }
-
-  get userName(): string | undefined {
-    return this.#sender?.user;
-  }
-
-  get mayNeedPassword(): boolean {
-    return this.#sender?.mayNeedPassword === true;
   }
 
   get replyBytes(): number {
@@ -268,21 +233,6 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     if (isAbandoned?.() === true) return true;
     if (read !== null && isBlocking(read)) return false;
     return (hasLimits && this.pipeline.bytes > CLIENT_REPLY_BYTES) || bytes > LARGE_RESPONSE_BYTES;
-  }
-
-  permitted(request: Request): Request {
-    const sender = this.#sender;
-    if (sender === null) return request;
-    // A leader that was just elected may learn of the user only now.
-    if (this.#user === undefined && sender.appliedIndex >= this.#rpc.deletedAt())
-      this.#user = this.#users.get(sender.user);
-    const isKnown = !sender.mayNeedPassword || this.#users.open;
-    return permittedTo(isKnown ? this.#users.current(this.#user) : undefined, request, this);
-  }
-
-  noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {
-    const denied = deniedRequestOf(denial, command, args, this.#sender?.user ?? '', inTransaction);
-    this.#users.aclLog.add({ ...denied, client: 'addr=forwarded' }, performance.now());
   }
 
   get reply(): ReplyEncoder {
@@ -360,7 +310,7 @@ function requestOf(arrived: DecodedRequest, client: ForwardedClient): Request {
   }
 }
 
-function callOf(args: readonly string[]): Call {
+export function callOf(args: readonly string[]): Call {
   const command = loggedCommand(args, true) ?? slotCommandOf(args);
   if (command !== undefined) return { command, args };
   throw new Error(`a forwarded '${args[0] ?? ''}' is unknown here; run the same release on all nodes`);

@@ -8,7 +8,7 @@ import type { Clock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import { awaitReadRound } from '../engine/read-round.ts';
 import { clusterDown, errorCodeOf } from '../errors.ts';
-import type { KnownUsers } from '../routing/leader.ts';
+import type { KnownUsers } from '../routing/forwarded-identity.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import { routeInternal, type Router } from '../routing/router.ts';
 import type { NodeStatus } from '../status.ts';
