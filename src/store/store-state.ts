@@ -75,6 +75,11 @@ export class StoreState extends StateView {
     return this.reads.format;
   }
 
+  /** How often an entry has begun or ended. With the write number, this orders all changes and reads. */
+  get entryBoundaries(): number {
+    return 2 * this.lastIndex + (this.entry === 0 ? 0 : 1);
+  }
+
   /** Number of the current write, or of the last one: see `Keyspace.writeNumber`. */
   get writeNumber(): number {
     return this.databases.writeNumber;

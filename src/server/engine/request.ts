@@ -15,6 +15,7 @@ import type { ReplyLimit } from '../reply-limit.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 import { CANCELLED, type Outcome } from './outcome.ts';
+import type { ForwardingObserver } from './reply-position.ts';
 import { Group, type GroupOwner } from './request-group.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
@@ -54,6 +55,8 @@ export interface ClientIdentity {
   readonly mayNeedPassword: boolean;
   /** Null unless the client has a connection to this node. */
   readonly wait: ClientWait | null;
+  /** Missing unless the client has a Redis connection to this node. */
+  readonly consistency?: ForwardingObserver<Request>;
   /**
    * Checks the request against the user's current permissions and returns the request to run; see
    * `permission.ts`. Called when a read runs, or before a write is proposed.

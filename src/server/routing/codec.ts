@@ -6,21 +6,25 @@
  *                                             3: requests and their watches have databases
  *                                             4: requests have limits for their replies, and origins
  *                                             5: idempotency keys have `since`
+ *                                             6: the outcomes have format 2, and positions on demand
  * request  := head:u8  name  asker  limits  origin  body      head and name as in the store's `batch.ts`; format 1: no asker
- *   asker                 := user  index  mayNeedPassword:u8  database    see `writeUser` and {@link Sender}
+ *   asker                 := user  index  flags:u8  database       see `writeUser` and {@link Sender}
+ *   flags                 := 1 may need a password | 2 needs the position of its reply
  *   limits                := previous  replyBytesMax               see `reply-limits.ts`
  *   origin                := 0 | 1 arguments       the client's address and name, unless it is a fast read
  *   command     (kind 1) := arguments
  *   transaction (kind 2) := watches  count  arguments*
  *   watch       (kind 3) := arguments                     the keys
  *   waiting     (kind 4) := again:u8  arguments           a command that may block; 1: its client is blocked
- * outcomes := format:u8  count  outcome*                  one for each request, in order
+ * outcomes := format:u8  notice  count  outcome*          one for each request, in order
+ *   notice                := term  appliedIndex           from format 2 on; see `engine/reply-position.ts`
  * outcome  := 0 reply | 1 cached reply to a retry | 2 not run | 3 run, reply too long
  *           | 4 watches, +OK | 5 still blocked
  *           | 6 blocked: its keys as watches, timeout in ms:f64, arguments of the retry | 7 unknown
  *           | 8 not run, as its slot belongs to another shard
  *           | 9 postponed: size of the withheld reply, or 0 | 10 as 3, with the size      from format 4 on
  *           | 11 as 0, followed by the time that the request took, in µs                from format 5 on
+ *           | 12 entryBoundaries  writeNumber  writes, followed by 0, 1 or 11            from format 6 on
  * ```
  */
 import { ByteReader, ByteWriter, FormatError, VARINT_BYTES_MAX } from '../../store/base/bytes.ts';
@@ -48,6 +52,7 @@ import {
   UNKNOWN,
   WRONG_SHARD,
 } from '../engine/outcome.ts';
+import type { CommitNotice, ReplyPosition } from '../engine/reply-position.ts';
 import { isWrite, type Request, slowCallsOf } from '../engine/request.ts';
 import { type ClientLimits, LimitWriter, readLimits } from './reply-limits.ts';
 import { allocating } from '../../memory/garbage.ts';
@@ -55,6 +60,9 @@ import { allocating } from '../../memory/garbage.ts';
 const FORMAT_VERSION = 1;
 const FORMAT_VERSION_WITH_LIMITS = 4;
 const FORMAT_VERSION_WITH_TIMES = 5;
+const FORMAT_VERSION_WITH_NOTICES = 6;
+const OUTCOMES_VERSION_WITH_NOTICE = 2;
+const SENDER_FLAG = { mayNeedPassword: 1, needsPosition: 2 } as const;
 /**
  * For each forwarding format, the log entry format whose encoding of idempotency identifiers and watches it
  * uses.
@@ -65,6 +73,7 @@ const ENTRY_FORMATS = [
   FORMAT_OF.databases,
   FORMAT_OF.replyLimits,
   FORMAT_OF.idempotencyHorizon,
+  FORMAT_OF.forwardingChannel,
 ];
 const KIND = { command: 1, transaction: 2, watch: 3, waiting: 4 } as const;
 const OUTCOME = {
@@ -80,6 +89,7 @@ const OUTCOME = {
   postponed: 9,
   measured: 10,
   timed: 11,
+  position: 12,
 } as const;
 const NO_ORIGIN: readonly string[] = [];
 const NAME_BYTES_MAX = 128;
@@ -99,6 +109,7 @@ export interface Sender {
   readonly appliedIndex: number;
   /** See {@link ClientIdentity.mayNeedPassword}. */
   readonly mayNeedPassword: boolean;
+  readonly needsPosition?: true;
 }
 
 /**
@@ -136,6 +147,7 @@ export type ForwardedOutcome =
       readonly reply: Uint8Array;
       readonly repeated: boolean;
       readonly microseconds?: number;
+      readonly position?: ReplyPosition;
     }
   /** Run, but the reply is too long to be forwarded. */
   | { readonly kind: 'tooLong'; readonly bytes?: number }
@@ -171,7 +183,11 @@ export function encodeRequests(
     if (!owned) return;
     writeUser(writer, client.identity.userName);
     writer.varint(appliedIndex);
-    writer.byte(client.identity.mayNeedPassword ? 1 : 0);
+    const { mayNeedPassword, consistency } = client.identity;
+    const needsPosition = format >= FORMAT_OF.forwardingChannel && consistency?.receivesPushes === true;
+    writer.byte(
+      (mayNeedPassword ? SENDER_FLAG.mayNeedPassword : 0) | (needsPosition ? SENDER_FLAG.needsPosition : 0),
+    );
     if (format >= FORMAT_OF.databases) writer.varint(database);
     if (limits === null) return;
     limits.write(writer, request);
@@ -203,7 +219,9 @@ export function encodeRequests(
 
 /** Throws a {@link FormatError} if the bytes are not valid requests. */
 export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
-  return decode(bytes, ENTRY_FORMATS.length, 2, (reader, version) => {
+  const reader = new ByteReader(bytes);
+  const version = readVersion(reader, ENTRY_FORMATS.length);
+  return readItems(reader, 2, () => {
     const head = reader.byte('a request');
     const format = ENTRY_FORMATS[version - FORMAT_VERSION] ?? FORMAT_OF_ALL;
     const once = readOnce(reader, head, format);
@@ -239,6 +257,11 @@ export function acceptsTimes(requests: Uint8Array): boolean {
   return (requests[0] ?? 0) >= FORMAT_VERSION_WITH_TIMES;
 }
 
+/** Whether the sender of these encoded requests can decode a commit notice. */
+export function acceptsNotice(requests: Uint8Array): boolean {
+  return (requests[0] ?? 0) >= FORMAT_VERSION_WITH_NOTICES;
+}
+
 function writeOrigin(writer: ByteWriter, request: Request): void {
   const { identity } = request.client;
   // Any write can break a lock, which the audit trail records.
@@ -258,21 +281,31 @@ function readOrigin(reader: ByteReader): readonly string[] {
 function readSender(reader: ByteReader): Sender | null {
   const user = readUser(reader);
   const appliedIndex = reader.varint('an index');
-  const mayNeedPassword = reader.byte('whether a user is in doubt') !== 0;
-  return user === undefined ? null : { user, appliedIndex, mayNeedPassword };
+  const flags = reader.byte('the flags of a sender');
+  if (user === undefined) return null;
+  const sender = { user, appliedIndex, mayNeedPassword: (flags & SENDER_FLAG.mayNeedPassword) !== 0 };
+  return (flags & SENDER_FLAG.needsPosition) === 0 ? sender : { ...sender, needsPosition: true };
 }
 
-export function encodeOutcomes(outcomes: readonly ForwardedOutcome[]): Uint8Array {
+export function encodeOutcomes(
+  outcomes: readonly ForwardedOutcome[],
+  notice: CommitNotice | null = null,
+): Uint8Array {
   let bytes = BUFFER_BYTES;
   for (const outcome of outcomes)
     if (outcome.kind === 'reply') bytes += VARINT_BYTES_MAX + outcome.reply.length;
   allocating(REPLY_COPIES * bytes);
   const writer = new ByteWriter(bytes);
-  writer.byte(FORMAT_VERSION);
+  writer.byte(notice === null ? FORMAT_VERSION : OUTCOMES_VERSION_WITH_NOTICE);
+  if (notice !== null) {
+    writer.varint(notice.term);
+    writer.varint(notice.index);
+  }
   writer.varint(outcomes.length);
   for (const outcome of outcomes) {
     switch (outcome.kind) {
       case 'reply':
+        if (outcome.position !== undefined) writePosition(writer, outcome.position);
         if (outcome.microseconds !== undefined) writer.byte(OUTCOME.timed);
         else writer.byte(outcome.repeated ? OUTCOME.repeated : OUTCOME.reply);
         writer.varint(outcome.reply.length);
@@ -306,62 +339,88 @@ export function encodeOutcomes(outcomes: readonly ForwardedOutcome[]): Uint8Arra
   return writer.view();
 }
 
-/** Throws a {@link FormatError} if the bytes are not valid outcomes. */
-export function decodeOutcomes(bytes: Uint8Array): ForwardedOutcome[] {
-  return decode(bytes, FORMAT_VERSION, 1, (reader): ForwardedOutcome => {
-    const tag = reader.byte('an outcome');
-    switch (tag) {
-      case OUTCOME.reply:
-      case OUTCOME.repeated:
-        return { kind: 'reply', reply: reader.bytes('a reply'), repeated: tag === OUTCOME.repeated };
-      case OUTCOME.timed:
-        return {
-          kind: 'reply',
-          reply: reader.bytes('a reply'),
-          repeated: false,
-          microseconds: reader.varint('a time'),
-        };
-      case OUTCOME.notRun:
-        return NOT_LEADER;
-      case OUTCOME.postponed:
-        return { ...BACKPRESSURE, withheldBytes: reader.varint('a size') };
-      case OUTCOME.measured:
-        return { kind: 'tooLong', bytes: reader.varint('a size') };
-      case OUTCOME.wrongShard:
-        return WRONG_SHARD;
-      case OUTCOME.tooLong:
-        return { kind: 'tooLong' };
-      case OUTCOME.unknown:
-        return UNKNOWN;
-      case OUTCOME.watches:
-        return { kind: 'watched', watches: readWatches(reader, FORMAT_OF_ALL) };
-      case OUTCOME.waitsAgain:
-        return { kind: 'blocked', wait: null, seen: [] };
-      case OUTCOME.waits: {
-        const seen = readWatches(reader, FORMAT_OF_ALL);
-        const timeoutMs = reader.double('a timeout');
-        const wait = { keys: seen.map(({ key }) => key), timeoutMs, retry: readArguments(reader) };
-        return { kind: 'blocked', wait, seen };
-      }
-      default:
-        return reader.fail(`corrupt forwarded outcome: unknown tag ${tag}`);
-    }
-  });
+function writePosition(writer: ByteWriter, { entryBoundaries, writeNumber, writes }: ReplyPosition): void {
+  writer.byte(OUTCOME.position);
+  writer.varint(entryBoundaries);
+  writer.varint(writeNumber);
+  writer.varint(writes);
 }
 
-function decode<Item>(
-  bytes: Uint8Array,
-  versionMax: number,
-  itemBytes: number,
-  read: (reader: ByteReader, version: number) => Item,
-): Item[] {
+/** Throws a {@link FormatError} if the bytes are not valid outcomes. */
+export function decodeOutcomes(bytes: Uint8Array): ForwardedOutcome[] {
   const reader = new ByteReader(bytes);
+  readNotice(reader);
+  return readItems(reader, 1, readPositionedOutcome);
+}
+
+/** Reads the header of encoded outcomes. Returns null if their format has no commit notice. */
+export function readNotice(reader: ByteReader): CommitNotice | null {
+  if (readVersion(reader, OUTCOMES_VERSION_WITH_NOTICE) === FORMAT_VERSION) return null;
+  return { term: reader.varint('a term'), index: reader.varint('an index') };
+}
+
+function readPositionedOutcome(reader: ByteReader): ForwardedOutcome {
+  const tag = reader.byte('an outcome');
+  if (tag !== OUTCOME.position) return readOutcome(reader, tag);
+  const position = {
+    entryBoundaries: reader.varint('a position'),
+    writeNumber: reader.varint('a write number'),
+    writes: reader.varint('a number of writes'),
+  };
+  const outcome = readOutcome(reader, reader.byte('an outcome'));
+  if (outcome.kind === 'reply') return { ...outcome, position };
+  return reader.fail('corrupt forwarded outcome: a position without a reply');
+}
+
+function readOutcome(reader: ByteReader, tag: number): ForwardedOutcome {
+  switch (tag) {
+    case OUTCOME.reply:
+    case OUTCOME.repeated:
+      return { kind: 'reply', reply: reader.bytes('a reply'), repeated: tag === OUTCOME.repeated };
+    case OUTCOME.timed:
+      return {
+        kind: 'reply',
+        reply: reader.bytes('a reply'),
+        repeated: false,
+        microseconds: reader.varint('a time'),
+      };
+    case OUTCOME.notRun:
+      return NOT_LEADER;
+    case OUTCOME.postponed:
+      return { ...BACKPRESSURE, withheldBytes: reader.varint('a size') };
+    case OUTCOME.measured:
+      return { kind: 'tooLong', bytes: reader.varint('a size') };
+    case OUTCOME.wrongShard:
+      return WRONG_SHARD;
+    case OUTCOME.tooLong:
+      return { kind: 'tooLong' };
+    case OUTCOME.unknown:
+      return UNKNOWN;
+    case OUTCOME.watches:
+      return { kind: 'watched', watches: readWatches(reader, FORMAT_OF_ALL) };
+    case OUTCOME.waitsAgain:
+      return { kind: 'blocked', wait: null, seen: [] };
+    case OUTCOME.waits: {
+      const seen = readWatches(reader, FORMAT_OF_ALL);
+      const timeoutMs = reader.double('a timeout');
+      const wait = { keys: seen.map(({ key }) => key), timeoutMs, retry: readArguments(reader) };
+      return { kind: 'blocked', wait, seen };
+    }
+    default:
+      return reader.fail(`corrupt forwarded outcome: unknown tag ${tag}`);
+  }
+}
+
+function readVersion(reader: ByteReader, versionMax: number): number {
   const version = reader.byte('the format version');
   if (version < FORMAT_VERSION || version > versionMax)
     throw new FormatError(`unsupported forwarding format ${version}`, 0);
+  return version;
+}
+
+function readItems<Item>(reader: ByteReader, itemBytes: number, read: (reader: ByteReader) => Item): Item[] {
   const items: Item[] = [];
-  for (let left = reader.count('the number of items', itemBytes); left > 0; left--)
-    items.push(read(reader, version));
+  for (let left = reader.count('the number of items', itemBytes); left > 0; left--) items.push(read(reader));
   if (reader.remaining > 0) reader.fail(`corrupt forwarding message: ${reader.remaining} trailing bytes`);
   return items;
 }

@@ -48,12 +48,19 @@ import {
   slowCallsOf,
   unknownToLeader,
 } from '../engine/request.ts';
+import type { CommitNotice } from '../engine/reply-position.ts';
 import { submitGroup } from '../engine/submit-group.ts';
 import { busy, versionError } from '../errors.ts';
-import { decodeOutcomes, encodeRequests, type ForwardedOutcome, type ForwardableRequest } from './codec.ts';
+import {
+  decodeOutcomes,
+  encodeRequests,
+  type ForwardedOutcome,
+  type ForwardableRequest,
+  readNotice,
+} from './codec.ts';
 import { type Deadlines, ExpiredRpcError, type SendRpc } from './deadlines.ts';
 import { LARGE_RESPONSE_BYTES } from './leader.ts';
-import { QueuedGroup, type RpcContents } from './queued-group.ts';
+import { hasRun, QueuedGroup, type RpcContents } from './queued-group.ts';
 import type { GroupRoute } from './router.ts';
 import type { Target } from './target.ts';
 
@@ -86,6 +93,8 @@ interface InFlightRpc {
   /** When the target node stopped being the known leader; `null` while it still is. */
   replacedAt: number | null;
   isWithdrawn: boolean;
+  /** Set by the response. */
+  notice: CommitNotice | null;
 }
 
 interface Level {
@@ -112,6 +121,8 @@ export class Forwarder implements GroupRoute {
   readonly #groups = new Map<RequestGroup, QueuedGroup>();
   readonly #levels = RPCS_MAX.map((rpcsMax): Level => ({ queue: new Set(), rpcsMax, rpcs: 0, sentAt: 0 }));
   readonly #inFlight = new Set<InFlightRpc>();
+  /** The groups whose outcomes wait until this node has applied the leader's state. */
+  readonly #held = new Set<QueuedGroup>();
   readonly #pending = { bytes: 0 };
   #turns = 0;
   /** When the leader last accepted a whole RPC. */
@@ -143,7 +154,9 @@ export class Forwarder implements GroupRoute {
   submit(group: RequestGroup): void {
     let queued = this.#groups.get(group);
     if (queued === undefined) {
-      this.#groups.set(group, (queued = new QueuedGroup(group, this.#pending, this.#options.activity)));
+      const { activity, target } = this.#options;
+      queued = new QueuedGroup(group, this.#pending, activity, target.isOwnShard === true);
+      this.#groups.set(group, queued);
       queued.turn = this.#turns++;
     } else this.#levelOf(queued).queue.delete(queued);
     const now = this.#options.clock.monotonic();
@@ -163,6 +176,7 @@ export class Forwarder implements GroupRoute {
   stop(): void {
     this.#stopped = true;
     for (const { controller } of this.#inFlight) controller.abort();
+    for (const queued of this.#held) this.#release(queued);
     this.#flush();
   }
 
@@ -265,6 +279,7 @@ export class Forwarder implements GroupRoute {
       controller: new AbortController(),
       replacedAt: null,
       isWithdrawn: false,
+      notice: null,
     };
     level.rpcs++;
     this.#inFlight.add(rpc);
@@ -284,29 +299,45 @@ export class Forwarder implements GroupRoute {
     let retriesLater = false;
     const rest = outcomes.values();
     for (const queued of groups) {
-      const { length } = queued;
-      if (!queued.settle(rest) && !hasExpired) {
-        this.#expire(queued);
-        retriesLater ||= queued.length > 0;
-      }
-      if (queued.length < length) queued.turn = this.#turns++;
-      this.#requeue(queued);
+      if (queued.receive(rest, rpc.notice) && !this.#stopped) this.#hold(queued);
+      else if (this.#settle(queued, hasExpired)) retriesLater = true;
     }
     if (retriesLater) this.#checkLater();
     else this.#flushSoon();
   }
 
-  async #exchange(
-    { leader, requests, controller }: InFlightRpc,
-    format: number,
-  ): Promise<ForwardedOutcome[]> {
+  #hold(queued: QueuedGroup): void {
+    this.#held.add(queued);
+    queued.observer?.whenApplied(() => this.#release(queued));
+  }
+
+  #release(queued: QueuedGroup): void {
+    if (!this.#held.delete(queued)) return;
+    if (this.#settle(queued, false)) this.#checkLater();
+    else this.#flushSoon();
+  }
+
+  /** Returns whether requests are left that no leader has accepted. */
+  #settle(queued: QueuedGroup, hasExpired: boolean): boolean {
+    const { length } = queued;
+    const isRejected = !queued.settle() && !hasExpired;
+    if (isRejected) this.#expire(queued);
+    if (queued.length < length) queued.turn = this.#turns++;
+    this.#requeue(queued);
+    return isRejected && queued.length > 0;
+  }
+
+  async #exchange(rpc: InFlightRpc, format: number): Promise<ForwardedOutcome[]> {
+    const { leader, requests, controller } = rpc;
     if (requests.length === 0) return [];
     const { target, deadlines, ask } = this.#options;
     const hasDeadline = format >= FORMAT_OF.forwardingDeadlines && requests.some(isWrite);
     const send = (hasDeadline ? deadlines?.send : null) ?? ask;
     const memoryShare = this.#inFlight.size > 1 ? OVERLAP_MEMORY_SHARE : 1;
     const body = encodeRequests(requests, format, target.appliedIndex(), memoryShare);
-    return outcomesOf(requests, await send(leader, body, controller.signal));
+    const response = await send(leader, body, controller.signal);
+    rpc.notice = readNotice(new ByteReader(response));
+    return outcomesOf(requests, response);
   }
 
   /** Looks for a leader again, and checks that the RPCs in flight are still worth waiting for. */
@@ -326,10 +357,6 @@ export class Forwarder implements GroupRoute {
     }
     this.#flush();
   }
-}
-
-function hasRun({ kind }: ForwardedOutcome): boolean {
-  return kind !== 'notRun' && kind !== 'unknown';
 }
 
 function bytesOf(outcomes: readonly ForwardedOutcome[]): number {

@@ -24,6 +24,7 @@ import {
   unknownToLeader,
 } from '../engine/request.ts';
 import {
+  acceptsNotice,
   acceptsTimes,
   type DecodedRequest,
   decodeRequests,
@@ -68,7 +69,7 @@ export function forwardedBytesMax(maxRequestBytes: number): number {
 export async function runForwarded(
   engine: Pick<
     Engine,
-    'leading' | 'submit' | 'handBackHeld' | 'largestUnappliedBytes' | 'activity' | 'now' | 'store'
+    'leading' | 'submit' | 'handBackHeld' | 'largestUnappliedBytes' | 'activity' | 'now' | 'store' | 'term'
   >,
   body: Uint8Array,
   users: KnownUsers,
@@ -79,6 +80,7 @@ export async function runForwarded(
   const arrived = decodeRequests(body);
   const rpc: RpcState = {
     ...NO_RETRIES,
+    store: engine.store,
     bytes: 0,
     bytesByRole: { write: 0, readBeforeWrite: 0, deferrable: 0 },
     length: arrived.length,
@@ -115,7 +117,11 @@ export async function runForwarded(
   await rpc.first.promise;
   if (rpc.hasLimits && rpc.open > 0) for (const { group } of pipelines) engine.handBackHeld(group);
   await rpc.all.promise;
-  return encodeOutcomes(clients.map((client) => client.outcome));
+  const notice = acceptsNotice(body) ? { term: engine.term, index: engine.store.appliedIndex } : null;
+  return encodeOutcomes(
+    clients.map((client) => client.outcome),
+    notice,
+  );
 }
 
 function groupByClient(
@@ -172,6 +178,7 @@ type Role = 'write' | 'readBeforeWrite' | 'deferrable';
 
 /** State that the requests of one RPC share. */
 interface RpcState extends GroupOwner<Request> {
+  readonly store: Engine['store'];
   /** The bytes of the complete replies. */
   bytes: number;
   readonly bytesByRole: Record<Role, number>;
@@ -211,6 +218,8 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
   #replyBytesMax: number;
   #encoder: ReplyEncoder | null = null;
   #microseconds = 0;
+  /** The write number before the request ran; null unless the sender needs it. */
+  #writeNumber: number | null = null;
 
   constructor(rpc: RpcState, pipeline: ForwardedPipeline, users: KnownUsers, request: DecodedRequest) {
     super(users, rpc.deletedAt, request);
@@ -240,6 +249,7 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
     const { group } = this;
     const { bytes, bytesByRole } = this.#rpc;
     group.rejectOvertaken();
+    if (this.#sender?.needsPosition === true) this.#writeNumber = this.#rpc.store.writeNumber;
     if (!group.isPastWrites) this.#role = isWrite(group.at(0)) ? 'write' : 'readBeforeWrite';
     if (this.#role === 'readBeforeWrite') this.#replyBytesMax = 0;
     const before = this.#role === 'deferrable' ? 0 : bytesByRole[this.#role];
@@ -262,7 +272,7 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
   #toForwarded(outcome: Outcome): ForwardedOutcome {
     switch (outcome.kind) {
       case 'replied':
-        return this.#withReply(outcome.repeated);
+        return this.#withPosition(this.#withReply(outcome.repeated));
       case 'notRun':
         return outcome.reason === 'backpressure' && this.#rpc.hasLimits ? POSTPONED : outcome;
       case 'watched':
@@ -273,6 +283,13 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
       case 'cancelled':
         return UNKNOWN;
     }
+  }
+
+  #withPosition(outcome: ForwardedOutcome): ForwardedOutcome {
+    const writeNumber = this.#writeNumber;
+    if (writeNumber === null || outcome.kind !== 'reply') return outcome;
+    const { entryBoundaries, writeNumber: last } = this.#rpc.store;
+    return { ...outcome, position: { entryBoundaries, writeNumber, writes: last - writeNumber } };
   }
 
   #withReply(repeated: boolean): ForwardedOutcome {

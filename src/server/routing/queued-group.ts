@@ -16,6 +16,7 @@ import {
 } from '../engine/outcome.ts';
 import {
   isCancelled,
+  isRetry,
   isWrite,
   NODE_CLIENT,
   permitted,
@@ -25,6 +26,7 @@ import {
   slowCallsOf,
   unlessAbandoned,
 } from '../engine/request.ts';
+import type { CommitNotice, ForwardingObserver } from '../engine/reply-position.ts';
 import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
 import { replyTooLong } from '../errors.ts';
 import { type ForwardableRequest, type ForwardedOutcome, leaderChecksPermissions } from './codec.ts';
@@ -56,6 +58,7 @@ interface QueuedRequest {
 
 export class QueuedGroup {
   readonly group: RequestGroup;
+  readonly observer: ForwardingObserver<Request> | undefined;
   /** Groups with lower numbers are sent first. */
   turn = 0;
   /** How many RPCs in a row have ended without a turn for this group. */
@@ -66,11 +69,20 @@ export class QueuedGroup {
   readonly #queued: QueuedRequest[] = [];
   /** How many of the requests are in an RPC. */
   #sent = 0;
+  /** How many of those need the leader, and the outcomes of all until they are settled. */
+  #forwarded = 0;
+  #outcomes: (ForwardedOutcome | undefined)[] = [];
   readonly #pending: { bytes: number };
   readonly #activity: Activity | undefined;
 
   /** `pending`: counts the requests of all groups. */
-  constructor(group: RequestGroup, pending: { bytes: number }, activity: Activity | undefined) {
+  constructor(
+    group: RequestGroup,
+    pending: { bytes: number },
+    activity: Activity | undefined,
+    isOwnShard: boolean,
+  ) {
+    this.observer = isOwnShard ? group.at(0).client.identity.consistency : undefined;
     this.#activity = activity;
     this.group = group;
     this.#pending = pending;
@@ -118,7 +130,10 @@ export class QueuedGroup {
   addSentTo(requests: ForwardableRequest[]): void {
     for (let at = 0; at < this.#sent; at++) {
       const { request } = this.#queued[at] as QueuedRequest;
-      if (isForwardable(request)) requests.push(request);
+      if (!isForwardable(request)) continue;
+      requests.push(request);
+      this.#forwarded++;
+      this.observer?.onForwarded(request);
     }
   }
 
@@ -135,22 +150,40 @@ export class QueuedGroup {
   }
 
   /**
-   * Completes the requests that have run, and hands back the rest if its owner has to act first. Returns
-   * false if the leader has not accepted the rest. `outcomes`: those of the RPC, from this group's on.
+   * Takes this group's outcomes from those of the RPC. Returns whether {@link settle} has to wait for the
+   * observer.
    */
-  settle(outcomes: Iterator<ForwardedOutcome, undefined>): boolean {
+  receive(outcomes: Iterator<ForwardedOutcome, undefined>, notice: CommitNotice | null): boolean {
+    let [hasAnyRun, blocks] = [false, false];
+    for (let at = 0; at < this.#sent; at++) {
+      const { request } = this.#queued[at] as QueuedRequest;
+      const outcome = isForwardable(request) ? outcomes.next().value : undefined;
+      this.#outcomes.push(outcome);
+      hasAnyRun ||= outcome !== undefined && hasRun(outcome);
+      blocks ||= outcome?.kind === 'blocked' && startsKeyWait(request);
+    }
+    return hasAnyRun && this.observer?.onResponse(notice, blocks) === true;
+  }
+
+  /**
+   * Completes the requests that have run, and hands back the rest if its owner has to act first. Returns
+   * false if the leader has not accepted the rest.
+   */
+  settle(): boolean {
     const { flowControl } = this.group.at(0).client;
-    const own: (ForwardedOutcome | undefined)[] = [];
+    const own = this.#outcomes;
     // A request that has not run can be retried only if no later one has.
     let end = this.#sent;
     for (let at = 0; at < this.#sent; at++) {
-      const outcome = isForwardable(this.#queued[at]?.request ?? null) ? outcomes.next().value : undefined;
-      own.push(outcome);
+      const outcome = own[at];
       if (outcome !== undefined) end = outcome.kind === 'notRun' ? Math.min(end, at) : this.#sent;
     }
     this.#sent = 0;
     this.#complete(end, own);
+    this.observer?.onSettled(this.#forwarded);
+    this.#forwarded = 0;
     const next = own[end];
+    own.length = 0;
     const { reason = null, withheldBytes = 0 } = next?.kind === 'notRun' ? next : {};
     const isPostponed = reason === 'backpressure';
     if (end > 0) this.postponements = 0;
@@ -187,13 +220,14 @@ export class QueuedGroup {
 
   /** Like {@link deliver}, and counts a request that has run for a client of this node. */
   #deliver(request: Request | null, forwarded: ForwardedOutcome | undefined): Outcome {
+    if (request === null || forwarded?.kind !== 'reply') return deliver(request, forwarded);
     const activity = this.#activity;
-    if (activity === undefined || request === null || forwarded?.kind !== 'reply')
-      return deliver(request, forwarded);
-    const { errorCount } = activity;
+    const errorCount = activity?.errorCount;
+    this.observer?.beforeReply(forwarded.position);
     const outcome = deliver(request, forwarded);
+    this.observer?.afterReply(request, forwarded.position);
     const { identity } = request.client;
-    if (identity === NODE_CLIENT.identity) return outcome;
+    if (activity === undefined || identity === NODE_CLIENT.identity) return outcome;
     if (request.kind === 'command')
       activity.forwarded(request, identity, forwarded, activity.errorCount !== errorCount);
     else if (request.kind === 'transaction')
@@ -209,6 +243,15 @@ export class QueuedGroup {
     }
     return removed;
   }
+}
+
+export function hasRun({ kind }: ForwardedOutcome): boolean {
+  return kind !== 'notRun' && kind !== 'unknown';
+}
+
+/** A wait for a lock does not count, because it ignores states older than the version that it has seen. */
+function startsKeyWait(request: Request | null): boolean {
+  return request?.kind === 'command' && request.command.group !== 'lock' && !isRetry(request);
 }
 
 function isForwardable(request: Request | null): request is ForwardableRequest {

@@ -3,6 +3,8 @@ import { type LocalEngine, routeInternal } from './router.ts';
 
 /** The shard to whose leader a forwarder sends requests. */
 export interface Target {
+  /** Whether this node applies the shard's log. */
+  readonly isOwnShard?: true;
   /** Null unless another node is known to lead the shard. */
   leader(): NodeId | null;
   /** The cluster version that requests are encoded for. */
@@ -20,6 +22,7 @@ export function ownShard(
   engine: LocalEngine & { readonly versionRises?: boolean; leaderAddress(): { readonly id: NodeId } | null },
 ): Target {
   return {
+    isOwnShard: true,
     leader() {
       const leader = engine.leaderAddress()?.id ?? null;
       return leader === self ? null : leader;
