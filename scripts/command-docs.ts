@@ -177,11 +177,18 @@ function hasHelp({ name, subcommands }: CommandSpec): boolean {
   return subcommands?.some((subcommand) => subcommand.name === `${name}|help`) === true;
 }
 
+function consistencyNote(spec: CommandSpec): string {
+  if (!('consistency' in spec) || hasHelp(spec)) return '';
+  if (spec.consistency === 'node') return 'Consistency: node.';
+  return 'isNodeOnly' in spec ? 'Consistency: cluster or node, by its arguments.' : 'Consistency: cluster.';
+}
+
 function rowText({ name, spec }: Row): string {
   const newer = spec.since > '7.0.15' && /^\d/.test(spec.since);
   const notes = [
     newer ? `Since ${spec.ofValkey === true ? 'Valkey' : 'Redis'} ${spec.since}.` : '',
     spec.differs ?? '',
+    consistencyNote(spec),
   ].filter((note) => note !== '');
   const line = `${name.toUpperCase()} ${spec.usage ?? ''}`.trimEnd().replaceAll('|', '\\|');
   const title = `\`${line}\`${hasHelp(spec) ? `, \`${name.toUpperCase()} HELP\`` : ''}`;

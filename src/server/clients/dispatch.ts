@@ -231,6 +231,7 @@ function local(connection: DispatchContext, command: LocalCommand, args: readonl
   connection.show(command, args);
   if (queued) return queueForNode(connection, command, args);
   const run = (): void => connection.runLocal(command, args);
-  if (command.fresh?.(args) === true) connection.pipeline.whenFresh(run);
+  if (command.awaitsLeader === true && command.isNodeOnly?.(args) !== true)
+    connection.pipeline.whenFresh(run);
   else connection.pipeline.whenIdle(run);
 }

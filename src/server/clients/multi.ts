@@ -193,6 +193,11 @@ function execMixed(
     client.reply.array(0);
     client.complete(request, REPLIED);
   };
-  if (nodeCalls.some(({ command, args }) => command.fresh?.(args) === true)) pipeline.whenFresh(run);
+  if (
+    nodeCalls.some(
+      ({ command, args }) => command.awaitsLeader === true && command.isNodeOnly?.(args) !== true,
+    )
+  )
+    pipeline.whenFresh(run);
   else pipeline.whenIdle(run);
 }

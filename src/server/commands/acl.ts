@@ -35,8 +35,6 @@ const harmless = {
   since: '6.0.0',
 } as const;
 
-const always = (): boolean => true;
-
 /** Changes of users: prepared here, then submitted to the log. */
 const changes: readonly SubcommandSpec[] = userCommands.map((command) => ({
   ...proposing(command, (users, args) => {
@@ -44,7 +42,7 @@ const changes: readonly SubcommandSpec[] = userCommands.map((command) => ({
     return typeof prepared === 'string' ? prepared : { command, args: prepared };
   }),
   ...administrative,
-  fresh: always,
+  awaitsLeader: true,
   alone: true,
 }));
 
@@ -61,6 +59,7 @@ export const aclCommands: readonly LocalCommand[] = [
       {
         ...harmless,
         name: 'cat',
+        consistency: 'node',
         usage: '[<categoryname>]',
         arity: -2,
         summary: 'Lists the categories of commands, or the commands of one category.',
@@ -76,12 +75,14 @@ export const aclCommands: readonly LocalCommand[] = [
         summary: 'Returns whether a user may run a command, without running it.',
         since: '7.0.0',
         complexity: 'O(1)',
-        fresh: always,
+        consistency: 'cluster',
+        awaitsLeader: true,
         run: dryRun,
       },
       {
         ...harmless,
         name: 'genpass',
+        consistency: 'node',
         usage: '[<bits>]',
         arity: -2,
         summary: 'Generates a random password in hexadecimal digits.',
@@ -95,7 +96,8 @@ export const aclCommands: readonly LocalCommand[] = [
         arity: 3,
         summary: 'Returns the rules of a user.',
         complexity: 'O(n) in the rules of the user',
-        fresh: always,
+        consistency: 'cluster',
+        awaitsLeader: true,
         run({ port: { users } }, args, reply) {
           const user = users.get(args[2] ?? '');
           writeValue(reply, user === undefined ? null : userFields(user));
@@ -107,12 +109,14 @@ export const aclCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Lists all users with their rules, one per line.',
         complexity: 'O(n) in the users and their rules',
-        fresh: always,
+        consistency: 'cluster',
+        awaitsLeader: true,
         run: ({ port }, _args, reply) => writeValue(reply, port.users.all().map(describe)),
       },
       {
         ...administrative,
         name: 'load',
+        consistency: 'node',
         arity: 2,
         summary:
           'Loads nothing, because users are in the log; fails if the configuration file declares users.',
@@ -128,6 +132,7 @@ export const aclCommands: readonly LocalCommand[] = [
       {
         ...administrative,
         name: 'log',
+        consistency: 'node',
         usage: '[<count>|RESET]',
         arity: -2,
         summary:
@@ -139,6 +144,7 @@ export const aclCommands: readonly LocalCommand[] = [
       {
         ...administrative,
         name: 'save',
+        consistency: 'node',
         arity: 2,
         summary: 'Returns OK: users are in the log, on the disks of a majority.',
         differs: NOTHING,
@@ -151,7 +157,8 @@ export const aclCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Lists the names of all users.',
         complexity: 'O(n) in the users',
-        fresh: always,
+        consistency: 'cluster',
+        awaitsLeader: true,
         run({ port: { users } }, _args, reply) {
           const all = users.all();
           reply.array(all.length);
@@ -161,6 +168,7 @@ export const aclCommands: readonly LocalCommand[] = [
       {
         ...harmless,
         name: 'whoami',
+        consistency: 'node',
         arity: 2,
         summary: 'Returns the user of this connection.',
         complexity: 'O(1)',

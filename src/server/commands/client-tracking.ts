@@ -9,6 +9,7 @@ import { type SubcommandSpec, withDefaults } from './container.ts';
 import { asSet, writeValue } from './reply-value.ts';
 
 const shared = {
+  consistency: 'node',
   flags: ['noscript', 'loading', 'stale'],
   complexity: 'O(1)',
   since: '6.0.0',
@@ -17,6 +18,7 @@ const shared = {
 export const trackingSubcommands: readonly SubcommandSpec[] = withDefaults(shared, [
   {
     name: 'tracking',
+    consistency: 'cluster',
     usage: '(ON|OFF) [REDIRECT <client-id>] [PREFIX <prefix> ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
     arity: -3,
     summary: 'Turns client-side caching on or off: invalidations for keys that this connection has read.',

@@ -24,6 +24,7 @@ export function isPlainName(name: string): boolean {
 }
 
 const shared = {
+  consistency: 'node',
   flags: ['noscript', 'loading', 'stale'],
   complexity: 'O(1)',
 } as const;
@@ -150,6 +151,7 @@ export const clientCommands: readonly LocalCommand[] = [
         {
           ...administrative,
           name: 'unblock',
+          consistency: 'cluster',
           usage: '<client-id> [TIMEOUT|ERROR]',
           arity: -3,
           summary: 'Unblocks a blocked client, as if its timeout had passed or with an error.',

@@ -14,6 +14,7 @@ import type { ClientConnection } from './context.ts';
 import { type ReplyFields, type Write, writeValue } from './reply-value.ts';
 
 const about = {
+  consistency: 'node',
   flags: ['admin', 'stale', 'no_async_loading'],
   alone: true,
   complexity: 'O(n) in the migrations',

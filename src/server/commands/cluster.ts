@@ -20,6 +20,7 @@ import { notApplicableClusterSubcommands } from './not-applicable.ts';
 import { type ReplyFields, writeValue } from './reply-value.ts';
 
 const shared = {
+  consistency: 'node',
   flags: ['stale'],
   complexity: 'O(n) in the nodes',
   since: '3.0.0',

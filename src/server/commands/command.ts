@@ -13,6 +13,7 @@ import { asSet, type ReplyFields, type ReplyValue, type Write, writeValue } from
 import { routingTips } from './tips.ts';
 
 const shared = {
+  consistency: 'node',
   early: true,
   flags: ['loading', 'stale'],
   categories: ['slow', 'connection'],

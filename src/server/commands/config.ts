@@ -69,7 +69,8 @@ function proposal(users: Users, args: readonly string[]): Call | string {
 
 const changes: readonly SubcommandSpec[] = settingCommands.map((command) => ({
   ...proposing(command, proposal),
-  fresh: setsPassword,
+  isNodeOnly: (args) => !setsPassword(args),
+  awaitsLeader: true,
   alone: setsPassword,
 }));
 
@@ -85,6 +86,7 @@ export const configCommands: readonly LocalCommand[] = [
       ...changes,
       {
         name: 'get',
+        consistency: 'cluster',
         usage: '<pattern> [<pattern> ...]',
         arity: -3,
         flags: ['admin', 'noscript', 'loading', 'stale'],
@@ -108,6 +110,7 @@ export const configCommands: readonly LocalCommand[] = [
       },
       {
         name: 'resetstat',
+        consistency: 'node',
         arity: 2,
         flags: ['admin', 'noscript', 'loading', 'stale'],
         summary: 'Resets the statistics of this node that INFO shows.',
@@ -130,6 +133,7 @@ export const configCommands: readonly LocalCommand[] = [
       },
       {
         name: 'rewrite',
+        consistency: 'node',
         arity: 2,
         flags: ['admin', 'noscript', 'loading', 'stale'],
         summary: 'Returns OK: parameters are in the log, on the disks of a majority.',

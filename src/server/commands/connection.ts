@@ -19,6 +19,7 @@ const NO_PASSWORD_SET =
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?';
 
 const shared = {
+  consistency: 'node',
   early: true,
   flags: ['noscript', 'loading', 'stale', 'fast', 'no_auth', 'allow_busy'],
   complexity: 'O(1)',
@@ -33,7 +34,9 @@ const specs = withDefaults(shared, [
       'Chooses the protocol version and describes the server; options authenticate and name the connection',
     differs: PROXY_IS_PRIMARY,
     since: '6.0.0',
-    fresh: (args) => args.length > 2,
+    consistency: 'cluster',
+    awaitsLeader: true,
+    isNodeOnly: (args) => args.length <= 2,
     run: hello,
   },
   {
@@ -42,7 +45,8 @@ const specs = withDefaults(shared, [
     usage: '[<username>] <password>',
     summary: 'Authenticates this connection; without a username, as the user default',
     since: '1.0.0',
-    fresh: () => true,
+    consistency: 'cluster',
+    awaitsLeader: true,
     run(connection, args, reply) {
       if (args.length > 3) reply.error(SYNTAX_ERROR);
       else if (args.length === 2 && connection.port.users.default.rules.nopass) reply.error(NO_PASSWORD_SET);
@@ -70,6 +74,7 @@ const specs = withDefaults(shared, [
   },
   {
     name: 'reset',
+    consistency: 'cluster',
     arity: 1,
     summary: 'Returns the connection to its initial state',
     since: '6.2.0',

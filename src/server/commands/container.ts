@@ -64,6 +64,7 @@ export function proposing(
     ...(differs === undefined ? {} : { differs }),
     since,
     complexity,
+    consistency: 'cluster',
     proposal,
     run(connection, args, reply) {
       const call = proposal(connection.port.users, args);
@@ -73,7 +74,7 @@ export function proposing(
   };
 }
 
-type Usual = 'arity' | 'flags' | 'complexity' | 'run';
+type Usual = 'arity' | 'flags' | 'complexity' | 'consistency' | 'run';
 
 /** A container without `run` returns an arity error when it is called without a subcommand. */
 export type ContainerSpec = Omit<LocalSpec, Usual | 'subcommands'> & Partial<Pick<LocalSpec, Usual>>;
@@ -93,6 +94,7 @@ export function container(
 ): LocalCommand {
   const help: SubcommandSpec = {
     name: 'help',
+    consistency: 'node',
     arity: 2,
     flags: ['loading', 'stale'],
     ...(spec.early === undefined ? {} : { early: spec.early }),
@@ -121,6 +123,7 @@ export function container(
     keys: NO_KEYS,
     group,
     arity: -2,
+    consistency: 'node' as const,
     flags: [],
     categories: ['slow'],
     complexity: 'that of the subcommand',

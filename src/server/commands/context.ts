@@ -231,8 +231,15 @@ export type CommandTable = ReadonlyMap<string, Command>;
 export interface LocalCommand extends CommandSpec {
   readonly kind: 'local';
   readonly subcommands?: readonly (LocalCommand | DataCommand)[];
-  /** Whether the command must see all writes acknowledged on any node. Without a leader it still runs. */
-  readonly fresh?: (args: readonly string[]) => boolean;
+  /**
+   * `cluster`: the command follows all writes that were acknowledged on any node. `node`: it concerns only this
+   * node or connection. Both run without a leader too: see `clients/consistency.ts`.
+   */
+  readonly consistency: 'cluster' | 'node';
+  /** Picks the calls of a `cluster` command that count as `node`. */
+  readonly isNodeOnly?: (args: readonly string[]) => boolean;
+  /** Whether a `cluster` command waits for an election, because stale state would have a lasting effect. */
+  readonly awaitsLeader?: true;
   /** May run before the node has caught up, because it needs no users or data: see `clients/early.ts`. */
   readonly early?: true;
   /** Not allowed in a transaction: it changes users or which replies are sent, or its reply is deferred. */

@@ -26,26 +26,30 @@ export const hotKeyCommands: readonly LocalCommand[] = [
       differs: `${ONE_NODE} Includes the commands that it forwards, and those that are forwarded to it.`,
       since: '8.6.0',
     },
-    withDefaults({ flags: ['admin', 'noscript'], arity: 2, complexity: 'O(1)', since: '8.6.0' }, [
-      {
-        name: 'start',
-        usage:
-          'METRICS <count> [CPU] [NET] [COUNT <count>] [DURATION <seconds>] [SAMPLE <ratio>] [SLOTS <count> <slot> ...]',
-        arity: -2,
-        summary: 'Starts to measure the time or the network bytes of each key.',
-        run: start,
-      },
-      { name: 'stop', summary: 'Ends the measurement, and keeps its results.', run: stop },
-      {
-        name: 'get',
-        summary: 'Returns the results of the latest measurement.',
-        differs: 'Omits the keys that the user may not read.',
-        // The permission for a key may just have been revoked.
-        fresh: () => true,
-        run: get,
-      },
-      { name: 'reset', summary: 'Discards the results.', run: reset },
-    ]),
+    withDefaults(
+      { consistency: 'node', flags: ['admin', 'noscript'], arity: 2, complexity: 'O(1)', since: '8.6.0' },
+      [
+        {
+          name: 'start',
+          usage:
+            'METRICS <count> [CPU] [NET] [COUNT <count>] [DURATION <seconds>] [SAMPLE <ratio>] [SLOTS <count> <slot> ...]',
+          arity: -2,
+          summary: 'Starts to measure the time or the network bytes of each key.',
+          run: start,
+        },
+        { name: 'stop', summary: 'Ends the measurement, and keeps its results.', run: stop },
+        {
+          name: 'get',
+          summary: 'Returns the results of the latest measurement.',
+          differs: 'Omits the keys that the user may not read.',
+          // The permission for a key may just have been revoked.
+          consistency: 'cluster',
+          awaitsLeader: true,
+          run: get,
+        },
+        { name: 'reset', summary: 'Discards the results.', run: reset },
+      ],
+    ),
   ),
 ];
 

@@ -77,6 +77,9 @@ const EVERYTHING = ['all', 'everything'];
 export const infoCommands: readonly LocalCommand[] = localCommands('server', [
   {
     name: 'info',
+    consistency: 'cluster',
+    // Monitoring must get a prompt reply from a node that is cut off or behind.
+    isNodeOnly: (args) => !args.some((section) => section.toLowerCase() === 'keyspace'),
     early: true,
     arity: -1,
     flags: ['loading', 'stale'],

@@ -8,6 +8,7 @@ import { container, withDefaults } from './container.ts';
 import { asMap, writeValue } from './reply-value.ts';
 
 const shared = {
+  consistency: 'node',
   flags: ['admin', 'noscript', 'loading', 'stale'],
   complexity: 'O(1)',
   since: '2.8.13',

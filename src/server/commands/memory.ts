@@ -14,7 +14,12 @@ import { container, withDefaults } from './container.ts';
 import { asDouble, writeValue } from './reply-value.ts';
 import { HEADROOM_BYTES } from '../../memory/headroom.ts';
 
-const shared = { flags: [], complexity: 'O(1)', since: '4.0.0' } as const;
+const shared = {
+  consistency: 'node',
+  flags: [],
+  complexity: 'O(1)',
+  since: '4.0.0',
+} as const;
 
 /** With less data than this, MEMORY DOCTOR can't judge the memory use. */
 const LITTLE_BYTES: number = 5 * 1024 * 1024;

@@ -13,7 +13,8 @@ export const monitorCommands: readonly LocalCommand[] = localCommands('server', 
     since: '1.0.0',
     complexity: 'O(1)',
     // The permission to see other clients' commands may just have been revoked.
-    fresh: () => true,
+    consistency: 'cluster',
+    awaitsLeader: true,
     alone: true,
     run(connection, _args, reply) {
       connection.port.engine.activity.monitors.add(connection);

@@ -17,6 +17,7 @@ function absent(name: string, since: string, reason: string): SubcommandSpec {
   return {
     name,
     arity: -2,
+    consistency: 'node',
     flags: ['admin', 'noscript', 'loading', 'stale'],
     categories: ['admin', 'slow', 'dangerous'],
     summary: reason,

@@ -22,6 +22,7 @@ export const operationCommands: readonly LocalCommand[] = [
     {
       ...administrative,
       name: 'save',
+      consistency: 'cluster',
       arity: 1,
       flags: ['admin', 'noscript', 'no_async_loading', 'no_multi'],
       summary: 'Takes a snapshot of this node and returns when it is on disk; other clients are not blocked',
@@ -34,6 +35,7 @@ export const operationCommands: readonly LocalCommand[] = [
     {
       ...administrative,
       name: 'bgsave',
+      consistency: 'cluster',
       arity: -1,
       usage: '[SCHEDULE]',
       summary: 'Starts a snapshot of this node',
@@ -45,6 +47,7 @@ export const operationCommands: readonly LocalCommand[] = [
     {
       ...administrative,
       name: 'bgrewriteaof',
+      consistency: 'cluster',
       arity: 1,
       summary: 'Starts a snapshot of this node, then removes the log before the snapshot',
       differs: 'Takes the snapshot in small steps, without a fork.',
@@ -58,6 +61,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'lastsave',
+      consistency: 'node',
       arity: 1,
       flags: ['loading', 'stale', 'fast'],
       categories: ['admin', 'fast', 'dangerous'],
@@ -69,6 +73,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'failover',
+      consistency: 'node',
       audit: 'operations',
       arity: -1,
       flags: ['admin', 'noscript', 'stale'],
@@ -82,6 +87,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'shutdown',
+      consistency: 'node',
       audit: 'operations',
       arity: -1,
       flags: ['admin', 'noscript', 'loading', 'stale', 'no_multi', 'allow_busy'],
@@ -106,6 +112,7 @@ export const operationCommands: readonly LocalCommand[] = [
     [
       {
         name: 'list',
+        consistency: 'node',
         arity: 2,
         flags: ['admin', 'noscript'],
         summary: 'Returns the built-in modules.',

@@ -24,11 +24,11 @@ function confirm(connection: ClientConnection, kind: string, space: Space, name:
 }
 
 /**
- * Sets `fresh`, because a lagging node would deliver messages that were published before the subscription.
+ * Awaits a leader, because a lagging node would deliver messages from before the subscription.
  */
-function subscribe(kind: string, space: Space): Pick<LocalSpec, 'fresh' | 'run'> {
+function subscribe(kind: string, space: Space): Pick<LocalSpec, 'awaitsLeader' | 'run'> {
   return {
-    fresh: () => true,
+    awaitsLeader: true,
     run: (connection, args) => {
       const names = args.slice(1);
       let bytes = 0;
@@ -55,6 +55,7 @@ function unsubscribe(kind: string, space: Space): LocalSpec['run'] {
 }
 
 const shared = {
+  consistency: 'cluster',
   flags: ['pubsub', 'noscript', 'loading', 'stale'],
   complexity: 'O(N) where N is the number of names',
 } as const;
@@ -119,6 +120,7 @@ function replyCounts(
 }
 
 const about = {
+  consistency: 'node',
   flags: ['pubsub', 'loading', 'stale'],
   differs: ONE_NODE,
   complexity: 'O(N) where N is the number of channels',

@@ -21,6 +21,7 @@ export const replicationCommands: readonly LocalCommand[] = [
   ...localCommands('server', [
     {
       name: 'role',
+      consistency: 'node',
       early: true,
       arity: 1,
       flags: ['noscript', 'loading', 'stale', 'fast'],
@@ -35,6 +36,7 @@ export const replicationCommands: readonly LocalCommand[] = [
   ...localCommands('generic', [
     {
       name: 'wait',
+      consistency: 'node',
       arity: 3,
       flags: [],
       categories: ['slow', 'connection'],
@@ -47,6 +49,7 @@ export const replicationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'waitaof',
+      consistency: 'node',
       arity: 4,
       flags: [],
       categories: ['slow', 'connection'],
@@ -61,6 +64,7 @@ export const replicationCommands: readonly LocalCommand[] = [
   ...localCommands('cluster', [
     {
       name: 'readonly',
+      consistency: 'node',
       early: true,
       arity: 1,
       flags: ['loading', 'stale', 'fast'],
@@ -76,6 +80,7 @@ export const replicationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'readwrite',
+      consistency: 'node',
       early: true,
       arity: 1,
       flags: ['loading', 'stale', 'fast'],
@@ -91,6 +96,7 @@ export const replicationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'asking',
+      consistency: 'node',
       early: true,
       arity: 1,
       flags: ['fast'],

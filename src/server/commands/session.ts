@@ -21,6 +21,7 @@ export const sessionCommands: readonly LocalCommand[] = [
     [
       {
         name: 'resume',
+        consistency: 'node',
         usage: '<id> <sequence>',
         arity: 4,
         flags: ['loading', 'stale', 'fast'],

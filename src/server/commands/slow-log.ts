@@ -11,6 +11,7 @@ import { writeValue } from './reply-value.ts';
 const SHOWN_BY_DEFAULT = 10;
 
 const shared = {
+  consistency: 'node',
   flags: ['admin', 'loading', 'stale'],
   complexity: 'O(1)',
   since: '2.2.12',

@@ -29,6 +29,7 @@ const wishes = new WeakMap<
 export const syncCommands: readonly LocalCommand[] = localCommands('server', [
   {
     name: 'replconf',
+    consistency: 'node',
     arity: -1,
     usage: '[<option> <value> ...]',
     flags: ['admin', 'noscript', 'loading', 'stale', 'allow_busy'],
@@ -47,7 +48,8 @@ export const syncCommands: readonly LocalCommand[] = localCommands('server', [
     differs: 'Only for `redis-cli --rdb`, not for replicas. The user must be allowed to read all keys.',
     since: '1.0.0',
     complexity: 'O(N) for N keys',
-    fresh: () => true,
+    consistency: 'cluster',
+    awaitsLeader: true,
     alone: true,
     run: sync,
   },
