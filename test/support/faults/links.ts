@@ -15,6 +15,8 @@ import { nodeIdOf } from '../nodes/cluster.ts';
 import type { Direction, Machine } from './machines.ts';
 
 const SENDER = /\r\nx-kvorum-node: *([^\r]+)\r\n/i;
+/** The request for the stream over which a node receives log entries. */
+const ENTRY_STREAM = /^GET \S+\/stream\/bulk\b/;
 /** A request with longer headers is treated as anonymous. */
 const HEAD_BYTES_MAX = 64 * 1024;
 
@@ -24,6 +26,7 @@ interface Flow {
   readonly to: string | null;
   readonly source: Socket;
   readonly sink: Socket;
+  readonly carriesEntries?: boolean;
 }
 
 export class Links {
@@ -34,9 +37,13 @@ export class Links {
   readonly #outboundBlocked = new Set<string>();
   /** For each node, the senders whose traffic to it is blocked. */
   readonly #blockedSenders = new Map<string | null, Set<string | null>>();
+  readonly #entryDelaysMs = new Map<string | null, number>();
 
   /** Starts the proxy for a node's HTTP port. Returns the proxy's URL. */
-  async proxy({ id, httpPort }: Machine, certificate?: tls.SecureContextOptions): Promise<string> {
+  async proxy(
+    { id, httpPort }: Pick<Machine, 'id' | 'httpPort'>,
+    certificate?: tls.SecureContextOptions,
+  ): Promise<string> {
     const options = { allowHalfOpen: true, noDelay: true, ...certificate };
     const target = { ...options, host: '127.0.0.1', port: httpPort };
     const dial = () => (certificate === undefined ? connect(target) : tls.connect(target).setNoDelay());
@@ -60,6 +67,14 @@ export class Links {
   cut(id: string, sender: string | null): void {
     this.#blockedSenders.set(id, new Set(this.#blockedSenders.get(id)).add(sender));
     this.#updateAllFlows();
+  }
+
+  /**
+   * Delays the log entries for this node, but not heartbeats or the replies to forwarded requests. The delay
+   * is permanent, because shortening it would reorder bytes.
+   */
+  delayEntries(id: string, delayMs: number): void {
+    this.#entryDelaysMs.set(id, delayMs);
   }
 
   /** Closes the node's connections and rejects new ones. */
@@ -113,7 +128,13 @@ export class Links {
   #join(from: string | null, to: string, caller: Socket, called: Socket, head: string): void {
     called.pause();
     const there: Flow = { from, to, source: caller, sink: called };
-    const back: Flow = { from: to, to: from, source: called, sink: caller };
+    const back: Flow = {
+      from: to,
+      to: from,
+      source: called,
+      sink: caller,
+      carriesEntries: ENTRY_STREAM.test(head),
+    };
     // Bytes read to find the sender's name are held back like the rest.
     caller.unshift(Buffer.from(head, 'latin1'));
     for (const flow of [there, back]) this.#pump(flow);
@@ -122,8 +143,13 @@ export class Links {
   #pump(flow: Flow): void {
     const { source, sink } = flow;
     this.#flows.add(flow);
-    source.on('data', (chunk: Buffer) => {
+    const pass = (chunk: Buffer): void => {
       if (!sink.write(chunk)) source.pause();
+    };
+    source.on('data', (chunk: Buffer) => {
+      const delayMs = flow.carriesEntries === true ? this.#entryDelaysMs.get(flow.to) : undefined;
+      if (delayMs === undefined) pass(chunk);
+      else setTimeout(pass, delayMs, chunk);
     });
     sink.on('drain', () => this.#updateFlow(flow));
     source.on('end', () => sink.end());

@@ -1,0 +1,103 @@
+/** The nodes under test, and the placement of a conversation's connections and keys on them. */
+import { keySlot } from '../../../src/store/slots/slot.ts';
+import { Links } from '../../support/faults/links.ts';
+import { Cluster } from '../../support/nodes/cluster.ts';
+import { Sharded } from '../../support/nodes/sharded.ts';
+import { Source } from '../group.ts';
+import { Server } from './connections.ts';
+import type { Layout } from './conversation.ts';
+import { TOPICS } from './generate.ts';
+
+export const PLACEMENTS = ['leader', 'follower', 'across', 'shards'] as const;
+export type Placement = (typeof PLACEMENTS)[number];
+
+/** The first flag is that of `kvorum init`. The long heartbeat prevents elections on a busy machine. */
+const FLAGS = ['--cluster-enabled', 'no', '--fsync', 'never', '--heartbeat', '400'];
+const SHARD_SIZE = 3;
+const ROLE_NAMES = ['the leader', 'the lagging follower', 'the other follower'];
+/** A hash tag for each shard. */
+const TAGS = ['{main}', '{s2}'];
+
+export interface Placed extends Layout {
+  /** The hash tag of all keys and channels. */
+  readonly tag: string;
+  readonly serverOf: (connection: string) => Server;
+}
+
+export class Deployment implements AsyncDisposable {
+  readonly #links = new Links();
+  readonly #sharded: Sharded;
+  /** The nodes of each shard, in the order of {@link ROLE_NAMES}. */
+  readonly #servers: Server[][] = [];
+
+  constructor(shards: number) {
+    this.#sharded = new Sharded(...Array.from({ length: shards }, () => new Cluster(FLAGS)));
+  }
+
+  get servers(): Server[] {
+    return this.#servers.flat();
+  }
+
+  /** `main`: the entry script of the nodes. One follower of each shard gets its entries `lagMs` late. */
+  async start(main: string, lagMs: number): Promise<void> {
+    const { shards } = this.#sharded;
+    await Promise.all(
+      [...shards.values()].map(async (cluster, at) => {
+        const nodes = await cluster.addPeers(
+          SHARD_SIZE,
+          (node) => this.#links.proxy(node),
+          1 + at * SHARD_SIZE,
+        );
+        for (const node of nodes) node.main = main;
+        await cluster.launchAll();
+        await cluster.leader();
+        await cluster.connected();
+      }),
+    );
+    if (shards.size > 1) {
+      await this.#sharded.addAll();
+      await this.#sharded.move(String(keySlot(TAGS[1]!)), 's2');
+    }
+    for (const [shard, cluster] of shards) {
+      const nodes = [await cluster.leader(), ...(await cluster.followers())];
+      await cluster.converged();
+      this.#links.delayEntries(nodes[1]!.id, lagMs);
+      const suffix = shards.size > 1 ? ` of ${shard}` : '';
+      this.#servers.push(
+        await Promise.all(nodes.map(({ port }, at) => Server.at(ROLE_NAMES[at] + suffix, { port }))),
+      );
+    }
+  }
+
+  /** With shards, half of the conversations stay within the shard of their keys, where more is promised. */
+  place(placement: Placement, seed: number): Placed {
+    const source = new Source(-seed);
+    const shard = source.below(this.#servers.length);
+    const own = this.#servers[shard]!;
+    const spansShards = placement === 'shards' && source.chance(0.5);
+    const candidates = {
+      leader: [own[0]!],
+      follower: [own[1]!],
+      across: own,
+      shards: spansShards ? this.servers : own,
+    }[placement];
+    const servers = new Map(Array.from('abcdexy', (name) => [name, source.pick(candidates)]));
+    return {
+      tag: TAGS[shard]!,
+      serverOf: (connection) => servers.get(connection.toLowerCase())!,
+      hasFollowers: placement !== 'leader',
+      isSharded: placement === 'shards',
+      remoteTopics: TOPICS.filter((topic) => spansShards || (topic === 'channels' && shard > 0)),
+    };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const server of this.servers) server.close();
+    try {
+      for (const cluster of this.#sharded.shards.values()) cluster.checkNoExit();
+    } finally {
+      await this.#sharded.stop();
+      await this.#links.close();
+    }
+  }
+}
