@@ -4,6 +4,7 @@
  * before TLS, and no URL, whatever its source, can make this process send plain text.
  */
 import type { Socket } from 'node:net';
+import type { SecureContext } from 'node:tls';
 import { callbackify, promisify } from 'node:util';
 import type { Agent, buildConnector } from 'undici';
 import { type TlsDialOptions, HandshakeError, performHandshake } from './handshake.ts';
@@ -21,6 +22,11 @@ let dialling: TlsDialOptions | null = null;
 /** Sets how new connections of this process use TLS; `null`: only for `https://`, with Node's default CAs. */
 export function dialWith(how: TlsDialOptions | null): void {
   dialling = how;
+}
+
+/** Returns this node's certificate and CAs, as an object that is replaced when they are. */
+export function tlsContext(): SecureContext | undefined {
+  return dialling?.context?.();
 }
 
 /** Returns the `connect` option for undici. `connectMsMax`: timeout for the TCP connection. */

@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import type { GroupId, Member, Message, NodeId } from '../raft/types.ts';
-import { RpcPool, type RpcOptions } from './rpc.ts';
+import { RpcClient } from './rpc-client.ts';
 import { FrameError, encodeFrame, encodeLinkHeartbeat } from './codec.ts';
 import {
   type Cause,
@@ -80,7 +80,7 @@ export class Peer {
   readonly #options: PeerOptions;
   readonly #incoming: Record<Lane, IncomingStream>;
   readonly #outgoing: Record<Lane, OutgoingStream | null> = { control: null, bulk: null };
-  readonly #rpc: RpcPool;
+  readonly #rpc: RpcClient;
   /** URL advertised by the node that opened the last outgoing stream. */
   #openedFrom = '';
   /** The URL that this node advertised when it opened each stream. */
@@ -101,12 +101,13 @@ export class Peer {
     this.member = member;
     this.#options = options;
     this.#incoming = { control: this.#newIncoming('control'), bulk: this.#newIncoming('bulk') };
-    const asking: RpcOptions = {
+    this.#rpc = new RpcClient({
+      path: `/raft/v1/${options.self.group}`,
+      silenceMsMax: options.silenceMsMax,
       url: () => this.url,
       headers: () => this.requestHeaders(),
       check: (status, headers) => this.checkResponse(status, headers),
-    };
-    this.#rpc = new RpcPool(asking);
+    });
     for (const lane of LANES) this.#incoming[lane].start();
   }
 
@@ -144,9 +145,9 @@ export class Peer {
     return stream !== null && stream.write(encodeFrame(this.#options.self.id, this.id, message));
   }
 
-  /** See {@link RpcPool.ask}. */
-  ask(path: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
-    return this.#rpc.ask(path, body, signal);
+  /** See {@link RpcClient.ask}. */
+  ask(name: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
+    return this.#rpc.ask(name, body, signal);
   }
 
   /** Writes the frames of this event loop turn to the sockets. */
@@ -160,6 +161,7 @@ export class Peer {
    */
   beat(now: number): void {
     const { identity, electionBeats = 0 } = this.#options;
+    this.#rpc.beat();
     for (const lane of LANES) {
       this.#outgoing[lane]?.beat(now);
       this.#incoming[lane].beat(Math.max(SILENT_BEATS_MAX, lane === 'control' ? electionBeats : 0));

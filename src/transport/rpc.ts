@@ -1,7 +1,7 @@
 /**
- * The HTTP client for everything between nodes that is not a Raft stream: one request and one response each.
- * It alone decides whether a failed request may have been processed, which determines whether a write can be
- * retried.
+ * The HTTP client for everything between nodes that is not a Raft stream or a channel: one request and one
+ * response each. It decides whether a failed request may have been processed, which determines whether a
+ * write can be retried.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Dispatcher, Pool } from 'undici';
@@ -98,8 +98,8 @@ export interface RpcOptions {
 }
 
 /**
- * The connections for RPCs to one peer, opened on first use. Each concurrent RPC gets its own, because one
- * may wait for a slot lock that another is about to release.
+ * The connections for RPCs to a peer without a channel, opened on first use. Each concurrent RPC gets its
+ * own, because one may wait for a slot lock that another is about to release.
  */
 export class RpcPool {
   readonly #options: RpcOptions;

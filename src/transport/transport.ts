@@ -13,8 +13,8 @@
  *     A ──────────────────────────────────────▶ B     appends, snapshot offers
  *            GET /raft/v1/main/snapshot/42-0a1b2c3d?offset=0
  *     A ──────────────────────────────────────▶ B     a snapshot file in chunks
- *            POST /raft/v1/main/forward                        RPCs outside of Raft (`ask`)
- *     A ──────────────────────────────────────▶ B
+ *            GET /raft/v1/main/channel, upgraded
+ *     A ──────────────────────────────────────▶ B     responses to A's RPCs outside of Raft (`ask`)
  *
  *     and the same from B to A
  * ```
@@ -40,8 +40,9 @@
  * the certificate of a node, for the host at which it is dialled.
  *
  * The modules: `codec` (frames), `identity` (headers and rejections), `outgoing` and `incoming` (the two ends
- * of a stream), `raw-socket` (system calls without Node's streams), `snapshot` (files in chunks), `rpc`
- * (RPCs), `peer` (all streams with one node) and this one (all peers, the routes).
+ * of a stream), `raw-socket` (system calls without Node's streams), `snapshot` (files in chunks),
+ * `rpc-client`,
+ * `channel` and `rpc` (RPCs), `peer` (all streams with one node) and this one (all peers, the routes).
  */
 import { Readable } from 'node:stream';
 import type {
@@ -54,6 +55,8 @@ import type {
   RawServerDefault,
 } from 'fastify';
 import { atCallbackEnd } from './callback-end.ts';
+import { CHANNEL_PROTOCOL } from './channel.ts';
+import { ChannelServer, type RpcRoute } from './channel-server.ts';
 import { EMPTY_CONFIGURATION, type Standing, standingOf } from '../raft/configuration.ts';
 import type { Configuration, Member, Message, NodeId, SnapshotMeta } from '../raft/types.ts';
 import { RpcError } from './rpc.ts';
@@ -153,6 +156,9 @@ export class Transport {
   readonly #guests = new Map<NodeId, Guest>();
   /** Removed members whose last messages are still accepted. */
   readonly #leaving = new Set<Peer>();
+  readonly #rpcRoutes = new Map<string, RpcRoute>();
+  /** The channels that peers have opened. They outlast a change of the peer's URL. */
+  readonly #channels = new Map<ChannelServer, Member>();
   readonly #rejectionLogged = new Map<Rejection, number>();
   readonly #heartbeatTimer: NodeJS.Timeout;
   #flushScheduled = false;
@@ -166,6 +172,7 @@ export class Transport {
     this.#heartbeatTimer = setInterval(() => {
       const now = performance.now();
       for (const peer of this.#peers.values()) peer.beat(now);
+      for (const channel of this.#channels.keys()) channel.beat();
       this.#forgetGuests();
     }, options.heartbeatMs);
     this.#heartbeatTimer.unref();
@@ -187,6 +194,10 @@ export class Transport {
       await this.#serveSnapshot(request, reply);
       return reply;
     });
+    app.get(`${path}/channel`, options, (request, reply) => {
+      this.#serveChannel(request, reply);
+      return reply;
+    });
     app.addHook('preClose', () => this.close());
   }
 
@@ -198,8 +209,9 @@ export class Transport {
     app: Server<Log>,
     name: string,
     bodyBytesMax: number,
-    respond: (body: Buffer, isAbandoned: () => boolean) => Promise<Uint8Array>,
+    respond: RpcRoute['respond'],
   ): void {
+    this.#rpcRoutes.set(name, { bodyBytesMax, respond });
     const path = `/raft/v1/${this.#options.self.group}/${name}`;
     void app.register((scope, _options, done) => {
       scope.removeAllContentTypeParsers();
@@ -227,7 +239,7 @@ export class Transport {
   async ask(to: NodeId, name: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
     const peer = this.#peers.get(to);
     if (peer === undefined) throw new RpcError(`${to} is not a member`, false);
-    return peer.ask(`/raft/v1/${this.#options.self.group}/${name}`, body, signal);
+    return peer.ask(name, body, signal);
   }
 
   /**
@@ -260,7 +272,8 @@ export class Transport {
       if (member?.url === peer.member.url && member.incarnation === peer.member.incarnation) continue;
       this.#peers.delete(id);
       if (member === undefined) this.#closeAfterGrace(peer);
-      else void peer.close();
+      else if (member.incarnation === peer.member.incarnation) void peer.close();
+      else this.#disconnect(peer);
     }
     for (const [id, member] of wanted) {
       if (!this.#peers.has(id)) this.#peers.set(id, this.#newPeer(member));
@@ -271,8 +284,18 @@ export class Transport {
     this.#leaving.add(peer);
     setTimeout(() => {
       this.#leaving.delete(peer);
-      void peer.close();
+      this.#disconnect(peer);
     }, REMOVAL_GRACE_MS).unref();
+  }
+
+  #disconnect(peer: Peer): void {
+    void peer.close();
+    for (const [channel, member] of this.#channels)
+      if (member.id === peer.id && !this.#isPeer(member)) void channel.close();
+  }
+
+  #isPeer({ id, incarnation }: Member): boolean {
+    return this.#peers.get(id)?.member.incarnation === incarnation;
   }
 
   /** Queues a message for a peer. The message may get lost; see {@link TransportOptions.onUnreachable}. */
@@ -352,7 +375,7 @@ export class Transport {
     const peers = [...this.#peers.values(), ...this.#leaving];
     this.#peers.clear();
     this.#leaving.clear();
-    await Promise.all(peers.map((peer) => peer.close()));
+    await Promise.all([...peers, ...this.#channels.keys()].map((each) => each.close()));
   }
 
   #newPeer(member: Member): Peer {
@@ -399,6 +422,29 @@ export class Transport {
     }
     reply.hijack();
     peer.accept(lane, urlIn(request.headers), reply.raw);
+  }
+
+  #serveChannel(request: Request, reply: Reply): void {
+    const member = this.#admit(request, reply)?.member;
+    if (member === undefined) return;
+    const upgrade = { connection: 'upgrade', upgrade: CHANNEL_PROTOCOL };
+    if (request.headers.upgrade !== CHANNEL_PROTOCOL) {
+      reply
+        .code(426)
+        .headers(upgrade)
+        .send({ error: `this route needs an upgrade to ${CHANNEL_PROTOCOL}` });
+      return;
+    }
+    reply.hijack();
+    reply.raw.writeHead(101, { ...this.#identity.responseHeaders(), ...upgrade }).flushHeaders();
+    const channel = new ChannelServer(request.socket, {
+      routes: this.#rpcRoutes,
+      isAdmitted: () => this.#isPeer(member),
+      onError: (route, err) =>
+        this.#options.logger.error({ err }, `the RPC ${route} from ${member.id} failed`),
+    });
+    this.#channels.set(channel, member);
+    void channel.closed.then(() => this.#channels.delete(channel));
   }
 
   async #serveSnapshot(request: Request, reply: Reply): Promise<void> {

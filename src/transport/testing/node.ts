@@ -3,6 +3,7 @@ import type { AddressInfo } from 'node:net';
 import fastify, { type FastifyInstance } from 'fastify';
 import { pino } from 'pino';
 import { type Member, type Message, type NodeId, asGroupId, asNodeId } from '../../raft/types.ts';
+import type { RpcRoute } from '../channel-server.ts';
 import { type ClientAddress, Guard } from '../identity.ts';
 import { Transport, type TransportOptions } from '../transport.ts';
 
@@ -67,8 +68,9 @@ export interface NodeOptions
   readonly incarnation?: string;
   readonly peers?: readonly Member[];
   readonly knowsAll?: boolean;
-  /** Handles RPCs on the route `echo`, with bodies of at most 1000 bytes. */
-  readonly respond?: (rpc: Buffer) => Promise<Uint8Array>;
+  /** Handles RPCs on the route `echo`, with bodies of at most `rpcBytesMax`, by default 1000. */
+  readonly respond?: RpcRoute['respond'];
+  readonly rpcBytesMax?: number;
 }
 
 export async function startNode(watch: Watch, name: string, options: NodeOptions = {}): Promise<TestNode> {
@@ -133,7 +135,12 @@ export async function startNode(watch: Watch, name: string, options: NodeOptions
     onRival: noting((caller) => node.rivals.push(caller)),
   });
   transport.routes(app);
-  transport.serve(app, 'echo', 1000, options.respond ?? ((rpc) => Promise.resolve(rpc)));
+  transport.serve(
+    app,
+    'echo',
+    options.rpcBytesMax ?? 1000,
+    options.respond ?? ((rpc) => Promise.resolve(rpc)),
+  );
   transport.setPeers(options.peers ?? [], []);
   await app.listen({ host: '127.0.0.1', port: options.port ?? 0 });
   url = `http://127.0.0.1:${(app.server.address() as AddressInfo).port}`;
