@@ -218,12 +218,14 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
   #replyBytesMax: number;
   #encoder: ReplyEncoder | null = null;
   #microseconds = 0;
+  readonly #needsPosition: boolean;
   /** The write number before the request ran; null unless the sender needs it. */
   #writeNumber: number | null = null;
 
   constructor(rpc: RpcState, pipeline: ForwardedPipeline, users: KnownUsers, request: DecodedRequest) {
     super(users, rpc.deletedAt, request);
     this.pipeline = pipeline;
+    this.#needsPosition = request.sender?.needsPosition === true;
     this.group = pipeline.group;
     this.#replyBytesMax = request.limits?.replyBytesMax ?? 0;
     this.#rpc = rpc;
@@ -249,7 +251,7 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
     const { group } = this;
     const { bytes, bytesByRole } = this.#rpc;
     group.rejectOvertaken();
-    if (this.#sender?.needsPosition === true) this.#writeNumber = this.#rpc.store.writeNumber;
+    if (this.#needsPosition) this.#writeNumber = this.#rpc.store.writeNumber;
     if (!group.isPastWrites) this.#role = isWrite(group.at(0)) ? 'write' : 'readBeforeWrite';
     if (this.#role === 'readBeforeWrite') this.#replyBytesMax = 0;
     const before = this.#role === 'deferrable' ? 0 : bytesByRole[this.#role];
