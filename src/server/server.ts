@@ -53,6 +53,8 @@ import { DeadlineChecker, Deadlines, type SendRpc, TRANSIT_MS_MAX } from './rout
 import { Forwarder } from './routing/follower.ts';
 import { ownShard } from './routing/target.ts';
 import { addBootstrapRoute, type BootstrapNode, type InitialLog } from './cluster/bootstrap.ts';
+import { countPeerId, countPeersOf, respondToCountReport } from './cluster/count-peers.ts';
+import { COUNT_REPORT_RPC, ENCODED_REPORT_BYTES_MAX } from './pubsub/count-report.ts';
 import { OwnUrl } from './cluster/own-url.ts';
 import { bootstrapOf, checkMembers, joinOrBootstrap, removeBootstrapMarker } from './cluster/startup.ts';
 import { addRoutes, obstacleOf, type Stage, waitingFor } from './http/status-routes.ts';
@@ -441,7 +443,10 @@ class Server {
         else if (isWatched) this.#history?.markWatched();
       },
       onMessage: (from, message) => driver().onMessage(from, message),
-      onPeerDown: (peer) => driver().onPeerDown(peer),
+      onPeerDown: (peer) => {
+        driver().onPeerDown(peer);
+        this.#port?.subscriberCounts.onPeerDown(countPeerId(driver().view.cluster().clusterId, peer));
+      },
       onUnreachable: (peer) => driver().onUnreachable(peer),
       onPeerFacts: (peer, facts) => driver().onPeerFacts(peer, facts),
       onRemoved: (peer, removed) => driver().members.onRemoved(peer, removed),
@@ -498,6 +503,9 @@ class Server {
     transport.routes(this.#http);
     transport.serve(this.#http, COMPARE_RPC, COMPARE_BYTES_MAX, async (rpc) =>
       this.#memberDriver().replicaCheck.respond(rpc),
+    );
+    transport.serve(this.#http, COUNT_REPORT_RPC, ENCODED_REPORT_BYTES_MAX, async (rpc) =>
+      respondToCountReport(this.#port?.subscriberCounts.remote, rpc),
     );
     transport.serve(this.#http, REPLICA_COUNT_RPC, REPLICA_COUNT_BYTES_MAX, async (rpc) =>
       respondWithReplicaCount(this.#memberDriver(), rpc),
@@ -708,6 +716,7 @@ class Server {
       }),
       countReplicas: (index) =>
         countReplicas(engine, (to, rpc, signal) => transport.ask(to, REPLICA_COUNT_RPC, rpc, signal), index),
+      countPeers: countPeersOf(engine, transport, shards),
       shards,
       copies: () => this.#backups.copies,
       proxy: forwardsRequests(this.#config),

@@ -119,6 +119,8 @@ export const FORMAT_OF = {
    * Members forward requests over a long-lived connection, and blocked clients wait in the leader's queue.
    */
   forwardingChannel: 11,
+  /** Nodes report the numbers of their subscribers to each other. */
+  subscriberCounts: 11,
 } as const;
 
 /** Newest format that this release reads. */

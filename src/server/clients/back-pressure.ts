@@ -36,6 +36,8 @@ export class BackPressure {
   #draining = false;
   #awaitsMemory = false;
   #awaitsReservation = false;
+  #hasUnreportedSubscriptions = false;
+  #awaitedReports = 0;
 
   constructor(writer: RespWriter) {
     this.#writer = writer;
@@ -47,6 +49,7 @@ export class BackPressure {
       this.#draining ||
       this.#awaitsMemory ||
       this.#awaitsReservation ||
+      this.awaitsReport ||
       this.#writer.length > CLIENT_REPLY_BYTES
     );
   }
@@ -105,6 +108,26 @@ export class BackPressure {
   /** Records the request that has to wait. Pass null when that request is dispatched again. */
   postpone(args: readonly string[] | null): void {
     this.#postponed = args;
+  }
+
+  /** Whether replies and further requests wait until other nodes count the connection's subscriptions. */
+  get awaitsReport(): boolean {
+    return this.#awaitedReports > 0;
+  }
+
+  onSubscriptionsChanged(): void {
+    this.#hasUnreportedSubscriptions = true;
+  }
+
+  /** Returns whether the subscriptions have changed since the last call. */
+  takeSubscriptionChange(): boolean {
+    const hasChanged = this.#hasUnreportedSubscriptions;
+    this.#hasUnreportedSubscriptions = false;
+    return hasChanged;
+  }
+
+  awaitReport(waits: boolean): void {
+    this.#awaitedReports += waits ? 1 : -1;
   }
 
   awaitDrain(waits: boolean): void {

@@ -27,6 +27,9 @@ import { Connection } from './connection.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { clusterDown, ERRORS, errorText, redirection } from '../errors.ts';
 import type { CommandTable, PortContext, PortSettings, PortStatistics } from '../commands/context.ts';
+import type { CountPeers } from '../pubsub/count-report.ts';
+import { RemoteCounts } from '../pubsub/remote-counts.ts';
+import { SubscriberCounts } from '../pubsub/subscriber-counts.ts';
 import { Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
 import { awaitsChanges, awaitsShard, describeIsolation, isKeyOfShard } from './isolation.ts';
@@ -79,6 +82,7 @@ export interface ClientPortOptions {
   readonly router: Router;
   readonly lockWaits: LockWaits;
   readonly countReplicas: ClientPort['countReplicas'];
+  readonly countPeers: CountPeers;
   readonly shards?: Shards;
   /** See {@link PortContext.copies}. */
   readonly copies?: PortContext['copies'];
@@ -111,6 +115,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly shards: Shards | null;
   readonly copies: PortContext['copies'];
   readonly subscriptions: Subscriptions = new Subscriptions();
+  readonly subscriberCounts: SubscriberCounts;
   readonly tracking: Tracking;
   readonly commands: CommandTable = commandTable;
   readonly users: Users;
@@ -176,6 +181,13 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.countReplicas = options.countReplicas;
     this.interruptions = options.interruptions;
     this.lockWaits = options.lockWaits;
+    const remoteCounts = new RemoteCounts(this.memory, options.logger);
+    this.subscriberCounts = new SubscriberCounts(
+      this.subscriptions,
+      remoteCounts,
+      options.countPeers,
+      systemClock,
+    );
     this.shards = options.shards ?? null;
     if (this.shards !== null) this.shards.clients = this;
     this.tracking = new Tracking(engine.events, this.connections, this.memory);
@@ -250,6 +262,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     }
     for (const connection of this.connections.values()) connection.destroy();
     clearInterval(this.#sampler);
+    this.subscriberCounts.stop();
     if (this.#poller !== null) clearInterval(this.#poller);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);
     if (this.#startTimer !== null) clearTimeout(this.#startTimer);
@@ -438,7 +451,9 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
           this.aclLog.add({ context: 'lua', user, reason, object, client: '' }, this.monotonic());
       },
       called: (name, args, database, failed) => engine.activity.calledByScript(name, args, database, failed),
-      message: (channel, message, sharded) => subscriptions.message(channel, message, sharded),
+      message: (channel, message, sharded) =>
+        subscriptions.message(channel, message, sharded) +
+        this.subscriberCounts.remote.receivers(channel, sharded),
       event: (type, event, key, database) => {
         if (type === 'x') this.statistics.expiredKeys += 1;
         else if (type === 'e') this.statistics.evictedKeys += 1;

@@ -18,6 +18,7 @@
  * | which shard has the keys? | `slots.ts` |
  * | SELECT | `select.ts` |
  * | BLPOP and other blocking commands | `key-wait.ts` |
+ * | when is a subscription confirmed? | `../pubsub/subscriber-counts.ts` |
  * | WAIT | `replica-wait.ts` |
  * | when does a proxy fetch a long reply? | `fetched-replies.ts` |
  * | how do bytes get into the socket? | `../sockets/output.ts` |
@@ -439,7 +440,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     const startedAt = this.port.monotonic();
     activity.begin();
     activity.starts(command, this.identity);
+    const { subscriptionCount } = this;
     runCommand(command, this, args, this.reply);
+    if (this.subscriptionCount !== subscriptionCount) this.backPressure.onSubscriptionsChanged();
     activity.ran(args, this.identity);
     activity.end();
     this.port.localSlices.spend(this, this.port.monotonic() - startedAt);
@@ -664,10 +667,24 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       pipeline.respondWithError(this.#parser.error);
       this.closing = true;
     }
+    if (backPressure.takeSubscriptionChange()) this.#reportSubscriptions();
     pipeline.submit();
     if (!this.#paused || backPressure.stalled) return;
     this.#paused = false;
     this.#socket.resume();
+  }
+
+  /** Holds back replies and further requests until the other nodes count the changed subscriptions. */
+  #reportSubscriptions(): void {
+    const reported = this.port.subscriberCounts.report();
+    if (reported === null) return;
+    this.backPressure.awaitReport(true);
+    void reported.then(() => {
+      this.backPressure.awaitReport(false);
+      // The next turn may dispatch another SUBSCRIBE, which would hold these replies again.
+      this.#flush();
+      this.port.touch(this);
+    });
   }
 
   #countCommand(): void {
@@ -731,7 +748,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       this.destroy();
       return;
     }
-    if (writer.length === 0 || (!all && backPressure.draining)) return;
+    if (writer.length === 0 || (!all && (backPressure.draining || backPressure.awaitsReport))) return;
     // The socket emits `drain` only after a write has exceeded its high-water mark.
     const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : CLIENT_REPLY_BYTES;
     const before = writer.length;

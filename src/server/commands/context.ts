@@ -11,6 +11,7 @@ import type { Ending } from '../engine/blocking/blocked-clients.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import type { UnknownOutcome } from '../config.ts';
 import type { Engine } from '../engine/engine.ts';
+import type { SubscriberCounts } from '../pubsub/subscriber-counts.ts';
 import type { Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import type { Tracker, Tracking } from '../pubsub/tracking.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
@@ -150,6 +151,8 @@ export interface PortContext {
   readonly aclLog: AclLog;
   /** The subscribers of this node. */
   readonly subscriptions: Subscriptions;
+  /** The numbers of subscribers, including those of other nodes. */
+  readonly subscriberCounts: SubscriberCounts;
   /** The clients that wait for a lock, including those of the HTTP port. */
   readonly lockWaits: LockWaits;
   /** Client-side caching on this node. */

@@ -1,12 +1,11 @@
-/** Subscriptions, which each node manages itself, and PUBSUB, which reports the subscribers of this node. */
+/** Subscriptions, which each node manages itself, and PUBSUB, which reports them. */
 import { NameFilter } from '../../store/commands/scan-options.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { ALL_KEYS } from '../../store/commands/positions.ts';
-import { ONE_NODE } from '../../store/commands/rows.ts';
-import type { LocalCommand, ClientConnection } from './context.ts';
+import type { LocalCommand, ClientConnection, PortContext } from './context.ts';
 import { needMemory } from './need-memory.ts';
-import { type Space, subscriptionBytes } from '../pubsub/subscriptions.ts';
+import { type Space, subscriptionBytes, type SubscriptionView } from '../pubsub/subscriptions.ts';
 import { container, localCommands, type LocalSpec, withDefaults } from './container.ts';
 import { writeValue } from './reply-value.ts';
 
@@ -96,6 +95,11 @@ function pair(
   ];
 }
 
+/** Clients of a Redis Cluster add up the replies of all nodes, so there each node reports only its own. */
+function viewOf({ settings, subscriptions, subscriberCounts }: PortContext): SubscriptionView {
+  return settings.clusterEnabled ? subscriptions : subscriberCounts;
+}
+
 /** Replies with the names that match, sorted so that the order of subscription does not matter. */
 function replyMatching(names: Iterable<string>, pattern: string | undefined, reply: ReplyWriter): void {
   const filter = new NameFilter({ format: FORMAT_MAX, extraSteps: 0 }, pattern ?? '*');
@@ -115,14 +119,14 @@ function replyCounts(
   reply.array(2 * names.length);
   for (const name of names) {
     reply.bulk(name);
-    reply.integer(connection.port.subscriptions.count(space, name));
+    reply.integer(viewOf(connection.port).count(space, name));
   }
 }
 
 const about = {
-  consistency: 'node',
+  consistency: 'cluster',
   flags: ['pubsub', 'loading', 'stale'],
-  differs: ONE_NODE,
+  differs: 'Covers all nodes with --cluster-enabled no; otherwise this node, as in Redis Cluster.',
   complexity: 'O(N) where N is the number of channels',
 } as const;
 
@@ -136,7 +140,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
     'pubsub',
     {
       name: 'pubsub',
-      summary: 'Groups subcommands that inspect the subscriptions on this node',
+      summary: 'Groups subcommands that inspect subscriptions',
       since: '2.8.0',
     },
     withDefaults(about, [
@@ -146,7 +150,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Lists the channels with subscribers.',
         since: '2.8.0',
-        run: ({ port }, args, reply) => replyMatching(port.subscriptions.names('channels'), args[2], reply),
+        run: ({ port }, args, reply) => replyMatching(viewOf(port).names('channels'), args[2], reply),
       },
       {
         name: 'numsub',
@@ -161,8 +165,8 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Returns the number of patterns with subscribers.',
         since: '2.8.0',
-        complexity: 'O(1)',
-        run: ({ port }, _args, reply) => reply.integer(port.subscriptions.patterns),
+        complexity: 'O(N) where N is the number of patterns',
+        run: ({ port }, _args, reply) => reply.integer(viewOf(port).patterns),
       },
       {
         name: 'shardchannels',
@@ -170,7 +174,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Lists the shard channels with subscribers.',
         since: '7.0.0',
-        run: ({ port }, args, reply) => replyMatching(port.subscriptions.names('shards'), args[2], reply),
+        run: ({ port }, args, reply) => replyMatching(viewOf(port).names('shards'), args[2], reply),
       },
       {
         name: 'shardnumsub',

@@ -17,7 +17,11 @@ import { ALL_EVENTS } from '../../store/replicated/settings.ts';
 import type { Push } from '../resp/push.ts';
 
 /** Channels, patterns and shard channels are three separate namespaces. */
-export type Space = 'channels' | 'patterns' | 'shards';
+export const SPACES = ['channels', 'patterns', 'shards'] as const;
+export type Space = (typeof SPACES)[number];
+
+/** What PUBSUB reports, about one node or several. */
+export type SubscriptionView = Pick<Subscriptions, 'names' | 'count' | 'patterns'>;
 
 /** A connection that may subscribe. */
 export interface Subscriber {
@@ -40,6 +44,8 @@ export function subscriptionBytes(space: Space, name: string): number {
 }
 
 export class Subscriptions {
+  /** Called when the number of subscribers of a name changes. */
+  onChanged: ((space: Space, name: string) => void) | null = null;
   readonly #spaces: Readonly<Record<Space, Map<string, Set<Subscriber>>>> = {
     channels: new Map(),
     patterns: new Map(),
@@ -60,6 +66,7 @@ export class Subscriptions {
     if (there === undefined) names.set(name, new Set([subscriber]));
     else there.add(subscriber);
     if (there === undefined && space === 'patterns') this.#patterns.add(literalPrefixOf(name), name);
+    this.onChanged?.(space, name);
     return true;
   }
 
@@ -71,6 +78,7 @@ export class Subscriptions {
     const names = this.#spaces[space];
     const there = names.get(name);
     there?.delete(subscriber);
+    this.onChanged?.(space, name);
     if (there?.size !== 0) return true;
     names.delete(name);
     if (space === 'patterns') this.#patterns.delete(literalPrefixOf(name), name);
@@ -80,11 +88,16 @@ export class Subscriptions {
   /** Removes the subscriptions of a subscriber, but at most `max`. */
   forget(subscriber: Subscriber, max: number = Infinity): void {
     const left = subscriber.subscriptionCount - max;
-    for (const space of ['channels', 'patterns', 'shards'] as const)
+    for (const space of SPACES)
       for (const name of subscriber.subscribed[space]) {
         if (subscriber.subscriptionCount <= left) return;
         this.unsubscribe(subscriber, space, name);
       }
+  }
+
+  get isEmpty(): boolean {
+    const { channels, patterns, shards } = this.#spaces;
+    return channels.size + patterns.size + shards.size === 0;
   }
 
   /** Returns the names that have subscribers. */

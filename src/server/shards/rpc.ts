@@ -15,6 +15,7 @@ import type { SlotMap } from '../../store/slots/slot-map.ts';
 import type { LeaseProgress, Migration, Position, ShardRecord, ShardState } from '../../store/slots/state.ts';
 import type { LockQuery, LockView } from '../engine/lock-view.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
+import type { CountReport } from '../pubsub/count-report.ts';
 import type { MemberStatus } from '../status.ts';
 import type { Traffic } from '../traffic.ts';
 import { rpcErrorOf } from '../../transport/rpc.ts';
@@ -178,6 +179,8 @@ export interface ShardRpcs {
   lock: [LockQuery, LockView | null];
   /** Returns the data size of each slot, in bytes. */
   weights: [object, readonly number[]];
+  /** Reports a proxy's subscribers to one node. The result is false if the report is out of sequence. */
+  subscribers: [{ report: CountReport }, boolean];
   crossSlot: [object, CrossSlotReport];
   /** Samples the traffic of all members. The result is null while the node starts. */
   traffic: [object, Traffic | null];

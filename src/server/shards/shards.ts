@@ -28,6 +28,7 @@ import { keySlot, SLOTS } from '../../store/slots/slot.ts';
 import { haveSameLineage } from '../../wal/cluster-id.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { mayBeStale } from '../engine/gate.ts';
+import type { SubscriberCounts } from '../pubsub/subscriber-counts.ts';
 import { DeadlineChecker } from '../routing/deadlines.ts';
 import { runForwarded } from '../routing/leader.ts';
 import { downShards } from '../health/other-shards.ts';
@@ -66,6 +67,7 @@ const KEYS_PER_YIELD = 8192;
 /** What the sharding code needs from the server of the client (RESP) port. */
 export interface ClientPortHooks {
   readonly proxy: boolean;
+  readonly subscriberCounts?: SubscriberCounts;
   /** Called when this shard's slots or the slot map may have changed. */
   slotsChanged(): void;
   /** Whether a client is in the middle of a pipeline, which a cutover would split between two shards. */
@@ -323,6 +325,10 @@ export class Shards {
         return this.#weights();
       case 'traffic':
         return this.sampleTraffic?.() ?? null;
+      case 'subscribers':
+        if (this.clients?.subscriberCounts === undefined)
+          throw new ShardError('CLUSTERDOWN the node is starting', false);
+        return this.clients.subscriberCounts.remote.receive(rpc.report);
       case 'crossSlot':
         return this.crossSlot.report(this.clients?.redirected() ?? []);
       default:

@@ -43,6 +43,7 @@ export function portOf(engine: Engine, options: TestPortOptions = {}): ClientPor
     router,
     lockWaits: new LockWaits({ engine, router, clock: systemClock }),
     countReplicas: async () => 0,
+    countPeers: { ownId: 'test', list: () => [] },
     proxy: false,
     logger: pino({ level: 'silent' }),
     ...options,

@@ -21,7 +21,7 @@ function publish(name: string, since: string, sharded: boolean, differs: string)
     keys: sharded ? ONE_KEY : NO_KEYS,
     keyUse: 'not_key',
     usage: `<${sharded ? 'shard' : ''}channel> <message>`,
-    summary: `Sends a message to a ${sharded ? 'shard ' : ''}channel and returns the number of its receivers on the leader`,
+    summary: `Sends a message to a ${sharded ? 'shard ' : ''}channel and returns the number of its receivers`,
     differs,
     since,
     complexity: 'O(N + M) where N is the number of subscribers and M that of patterns',

@@ -54,7 +54,7 @@ export interface StoreListener {
   event(type: EventClass, event: string, key: string, database: number): void;
   /** A read has not found the key. Reported immediately, and only by the nodes that run the read. */
   missed?(key: string, database: number): void;
-  /** A message was published. Returns the number of clients of this node that receive it. */
+  /** A message was published. Returns the number of its receivers that this node knows of. */
   message(channel: string, message: string, sharded: boolean): number;
   /**
    * A replicated setting, script, function library or user was changed; see `meta.ts`. `key` null: any of

@@ -1,0 +1,97 @@
+/** Nodes that hide their cluster count subscribers as one Redis server does. */
+import { expect, onTestFinished, test } from 'vitest';
+import { jsonOf, type NodeProcess, request } from '../../support/nodes/cluster.ts';
+import { Sharded } from '../../support/nodes/sharded.ts';
+import { connectTo, ioredisOf, startCluster } from '../../support/resources.ts';
+import { call, lines, send } from '../../support/resp-client.ts';
+
+const HIDDEN = ['--cluster-enabled', 'no'];
+const EVENTUALLY = { timeout: 30_000 };
+
+async function subscribeAt(node: NodeProcess) {
+  const client = ioredisOf(node, { retryStrategy: () => null });
+  await Promise.all([client.subscribe('news'), client.psubscribe('n*'), client.ssubscribe('part')]);
+  return client;
+}
+
+/** Checks every count at every node, for `count` clients of {@link subscribeAt}. */
+async function expectCounts(nodes: readonly NodeProcess[], count: number): Promise<void> {
+  const expected = {
+    'PUBSUB NUMSUB news': ['news', count],
+    'PUBSUB SHARDNUMSUB part': ['part', count],
+    'PUBSUB NUMPAT': Math.min(count, 1),
+    'PUBSUB CHANNELS': ['news'].slice(0, count),
+    'PUBSUB SHARDCHANNELS': ['part'].slice(0, count),
+    'PUBLISH news x': 2 * count,
+    'SPUBLISH part x': count,
+  };
+  const requests = lines(...Object.keys(expected));
+  for (const node of nodes) {
+    expect(await send(node, ...requests)).toEqual(Object.values(expected));
+    expect((await send(node, ['MULTI'], ...requests, ['EXEC'])).at(-1)).toEqual(Object.values(expected));
+    const response = await jsonOf(request(node, 'POST /v1/command', ['PUBLISH', 'news', 'x']));
+    expect(response).toMatchObject({ result: 2 * count });
+  }
+}
+
+async function expectCountsToFollow(nodes: readonly NodeProcess[]): Promise<void> {
+  const clients = [];
+  for (const node of nodes) await expectCounts(nodes, clients.push(await subscribeAt(node)));
+  for (let client; (client = clients.pop()) !== undefined; ) {
+    await Promise.all([client.unsubscribe('news'), client.punsubscribe('n*'), client.sunsubscribe('part')]);
+    await expectCounts(nodes, clients.length);
+  }
+}
+
+function awaitCount(nodes: readonly NodeProcess[], count: number): Promise<void> {
+  return expect
+    .poll(() => Promise.all(nodes.map((node) => call(node, 'PUBSUB', 'NUMSUB', 'news'))), EVENTUALLY)
+    .toEqual(nodes.map(() => ['news', count]));
+}
+
+test('a subscription counts at every node between its confirmations, without a log entry', async () => {
+  const cluster = await startCluster(3, HIDDEN);
+  await cluster.connected();
+  await expectCountsToFollow(cluster.nodes);
+
+  const leader = await cluster.leader();
+  const { commitIndex } = (await cluster.status(leader))!;
+  const client = await connectTo(await cluster.follower());
+  await client.send(Array.from({ length: 20_000 }, (_, at) => ['SUBSCRIBE', `\xff\0${at}`]));
+  expect(await call(leader, 'PUBSUB', 'CHANNELS', '\xff*')).toHaveLength(20_000);
+  client.close();
+  await expect.poll(() => call(leader, 'PUBSUB', 'CHANNELS'), EVENTUALLY).toEqual([]);
+  expect(await cluster.status(leader)).toMatchObject({ commitIndex });
+});
+
+test('counts survive a failover, reach a restarted node, and leave out dead and frozen nodes', async () => {
+  const cluster = await startCluster(3, HIDDEN);
+  await cluster.connected();
+  const [leader, followers] = [await cluster.leader(), await cluster.followers()];
+  for (const node of followers) await subscribeAt(node);
+  await cluster.kill(leader);
+  await cluster.leader();
+  await expectCounts(followers, 2);
+  await cluster.launch(leader);
+  await awaitCount(cluster.nodes, 2);
+
+  await subscribeAt(leader);
+  leader.process!.kill('SIGSTOP');
+  try {
+    await awaitCount(followers, 2);
+    await subscribeAt(followers[0]!);
+    await expectCounts(followers, 3);
+  } finally {
+    leader.process!.kill('SIGCONT');
+  }
+  await awaitCount(cluster.nodes, 4);
+  await cluster.kill(leader);
+  await awaitCount(followers, 3);
+});
+
+test('proxies count the subscribers of all shards', async () => {
+  const sharded = await Sharded.start(2, 2, HIDDEN);
+  onTestFinished(() => sharded.stop());
+  await sharded.move('0-16000', 's2');
+  await expectCountsToFollow(sharded.nodes);
+});
