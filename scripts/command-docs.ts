@@ -61,7 +61,8 @@ These differences apply to all commands:
 - In a transaction, commands that a node handles locally, such as \`INFO\`, run after all others. [A few](consistency.md#transactions) are rejected there.
 
 The last column describes how individual commands intentionally differ from Redis; edge cases are listed in
-[test/differential/README.md](../../test/differential/README.md).
+[test/differential/README.md](../../test/differential/README.md). For commands that a node handles locally, it also gives their
+[consistency](consistency.md#local-commands-and-pushes).
 
 `;
 

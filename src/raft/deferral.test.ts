@@ -163,3 +163,14 @@ test('if a deferred member is the first to time out, the member with the newer l
   trio.elect('c');
   expect(trio.node('b').role.name).toBe('leader');
 });
+
+test('a commit notice commits only an entry that the follower has with the same term', () => {
+  const trio = cluster();
+  write(trio, 1);
+  const { term, commitIndex: index } = trio.node('a');
+  trio.feed('b', { type: 'commitNotice', term: term + 1, index });
+  trio.feed('b', { type: 'commitNotice', term, index: index + 1 });
+  expect(trio.values('b')).toEqual([]);
+  trio.feed('b', { type: 'commitNotice', term, index });
+  expect(trio.values('b')).toEqual(['value']);
+});

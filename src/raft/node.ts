@@ -63,6 +63,7 @@ import {
   commitConfirmedReads,
   expireForwardedReads,
   failForwardedReads,
+  onCommitNotice,
   onRead,
   onReadIndexReply,
   onReadIndexRequest,
@@ -318,6 +319,9 @@ function dispatch(node: Node, event: Event): void {
       break;
     case 'replicasAwaited':
       if (node.role.name === 'leader') exemptFromDeferral(node, node.role, null);
+      break;
+    case 'commitNotice':
+      onCommitNotice(node, event.term, event.index);
       break;
     case 'commitAwaited':
       if (node.role.name !== 'leader') break;

@@ -15,7 +15,7 @@ import { quorumValue } from './configuration.ts';
 import { broadcastOrDefer, exemptFromDeferral } from './deferral.ts';
 import { commitTo } from './replication.ts';
 import { type ConfirmedRead, type Leader, type Node, type PendingRead, send } from './state.ts';
-import type { Index, NodeId, ReadIndexReply, Rejection } from './types.ts';
+import { asIndex, type Index, type NodeId, type ReadIndexReply, type Rejection } from './types.ts';
 
 export function onRead(node: Node, id: number): void {
   const { role } = node;
@@ -62,6 +62,14 @@ export function onReadIndexReply(node: Node, reply: ReadIndexReply): void {
 export function commitConfirmedReads(node: Node): void {
   for (const { index } of node.confirmedReads)
     if (node.log.termAt(index) === node.term) commitTo(node, index);
+}
+
+/**
+ * The leader of `term` has every entry that was committed by then, and an entry of that term shows that this
+ * log matches that leader's up to there.
+ */
+export function onCommitNotice(node: Node, term: number, index: number): void {
+  if (node.role.name !== 'leader' && node.log.termAt(asIndex(index)) === term) commitTo(node, asIndex(index));
 }
 
 /** Fails the reads that wait for a reply from the former leader. Their ids are never reused. */

@@ -334,6 +334,7 @@ interface EventBase {
  * - `deferralExpired`: the timer of a `deferralTimer` effect has expired. Harmless at any other time.
  * - `replicasAwaited`: a client waits for more members than a quorum, so none should be deferred.
  * - `commitAwaited`: a lock was granted to a client of a follower, so the commit index is not deferred.
+ * - `commitNotice`: a node in `term` has applied the entries up to `index`.
  * - `changeMembership`: results in `membershipChanged` or `membershipRejected` with the same id.
  * - `transfer`: transfer leadership to `to`, or to the best follower; results in `transferEnded`.
  * - `campaign`: start an election now (used by a single-node cluster at startup).
@@ -374,6 +375,7 @@ export type Event = EventBase &
     | { readonly type: 'deferralExpired' }
     | { readonly type: 'replicasAwaited' }
     | { readonly type: 'commitAwaited' }
+    | { readonly type: 'commitNotice'; readonly term: number; readonly index: number }
     | { readonly type: 'changeMembership'; readonly id: number; readonly change: MembershipChange }
     /** `leaving`: this node is shutting down, so an unhealthy successor is better than none. */
     | { readonly type: 'transfer'; readonly to: NodeId | null; readonly leaving?: boolean }

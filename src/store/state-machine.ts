@@ -199,6 +199,7 @@ export class StateMachine extends StoreState {
     }
     this.once.hasEvicted = false;
     this.once.forgottenId = 0;
+    this.databases.listener?.entryEnded?.();
   }
 
   /**

@@ -148,6 +148,7 @@ function eventWords(event: Event): string | null {
     case 'deferralExpired':
     case 'replicasAwaited':
     case 'commitAwaited':
+    case 'commitNotice':
     case 'campaign':
       return null;
   }

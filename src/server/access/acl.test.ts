@@ -490,6 +490,7 @@ describe('a follower', () => {
       args: ['ACL', 'SETUSER', 'ann', 'on', `#${PW_HASH}`, '+@all'],
     });
     // The leader has run the command, and this node has not applied it yet.
+    request!.client.identity.consistency?.onResponse({ term: 1, index: 1 }, false);
     request!.client.reply.ok();
     engine.holding = true;
     reportOutcome(request!, REPLIED);

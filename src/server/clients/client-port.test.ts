@@ -215,10 +215,10 @@ describe('commands that need an up-to-date node', () => {
     expect(rounds()).toBe(2);
   });
 
-  test('wait for a new round after a request that may have seen a later state', async () => {
+  test('need no new round after a request that has run on this node', async () => {
     redis.request('ACL USERS', 'GET a', 'ACL USERS');
     await redis.expect(USERS, '$-1', USERS);
-    expect(rounds()).toBe(2);
+    expect(rounds()).toBe(1);
   });
 });
 

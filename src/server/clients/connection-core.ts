@@ -2,6 +2,7 @@
 import type { MemoryHolder } from '../client-memory.ts';
 import type { ClientConnection, Command, PortContext } from '../commands/context.ts';
 import type { Client, Request } from '../engine/request.ts';
+import type { PushQueue } from '../pubsub/push-queue.ts';
 import type { RespWriter } from '../resp/writer.ts';
 import type { BackPressure } from './back-pressure.ts';
 import type { ByUser } from './by-user.ts';
@@ -39,6 +40,7 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   /** With `readsHere`, this makes the connection a `RoutingMode`. */
   readonly proxy: boolean;
   readonly writer: RespWriter;
+  readonly pushes: PushQueue;
   readonly backPressure: BackPressure;
   readonly transaction: Transaction;
   readonly nextDatabase: number;

@@ -12,6 +12,8 @@
  * | why is the next request not parsed, or the socket not read? | `back-pressure.ts` |
  * | how is a request handled? | `dispatch.ts` |
  * | in which order are requests submitted and replies sent? | `pipeline.ts` |
+ * | when does a follower wait for its own store? | `consistency.ts` |
+ * | where do pushes go between the replies? | `../pubsub/push-queue.ts` |
  * | who is the client, and what may it do? | `identity.ts` |
  * | has the client given up on its writes? | `../abandonment/client-wait.ts` |
  * | MULTI, EXEC, WATCH | `multi.ts`, `transaction.ts`, `mixed-transaction.ts` |
@@ -34,6 +36,7 @@ import { CANCELLED, LOST, type Outcome } from '../engine/outcome.ts';
 import type { Client, FlowControl, ReorderBuffer, Request, RequestGroup } from '../engine/request.ts';
 import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
+import { PushQueue } from '../pubsub/push-queue.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
 import type { Tracker } from '../pubsub/tracking.ts';
 import { RequestParser } from '../resp/parser.ts';
@@ -44,7 +47,7 @@ import { readFrom } from '../../transport/raw-socket.ts';
 import { BackPressure, NOTHING, UNPARSED_BYTES_MAX } from './back-pressure.ts';
 import { CONNECTION_BYTES, type MemoryHolder } from '../client-memory.ts';
 import type { ConnectionOwner } from './connection-core.ts';
-import { dispatch, rejectUnresolved, staysPostponed } from './dispatch.ts';
+import { dispatch, rejectUnparsed, staysPostponed } from './dispatch.ts';
 import { FetchedReplies } from './fetched-replies.ts';
 import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
@@ -60,8 +63,6 @@ import { allocating } from '../../memory/garbage.ts';
  * because there is no backpressure on publishers.
  */
 const UNSENT_MESSAGES_MAX: number = Math.min(32 * 1024 * 1024, Math.floor(heapBytes() / 8));
-/** Heap that a message takes for each subscriber until it is written, besides its bytes. */
-const PUSH_BYTES = 16;
 /**
  * Bytes of state that a connection may always hold, so that one client cannot make ordinary commands fail for
  * all.
@@ -106,6 +107,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   heldUntil = 0;
 
   readonly writer: RespWriter;
+  readonly pushes: PushQueue;
   readonly backPressure: BackPressure;
   readonly pipeline: Pipeline = new Pipeline(this);
   readonly identity: Identity;
@@ -125,11 +127,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   readonly #parser: RequestParser;
   /** Null until a request is sent to another node. */
   #fetched: FetchedReplies | null = null;
-  /** Messages to be sent when the replies of this turn are written. */
-  #pushes: Push[] | null = null;
-  /** Length of these messages, and this connection's share of their memory. */
-  #pushLength = 0;
-  #pushBytes = 0;
   /** Length and number of receivers of the latest message. */
   #lastPushLength = 0;
   #receivers = 0;
@@ -152,6 +149,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.writer = new RespWriter(OUTPUT_BYTES_MAX, port.engine.activity.errored, () =>
       port.memory.count(this),
     );
+    this.pushes = new PushQueue(port.engine.store, this.writer);
     this.id = id;
     this.remoteAddress = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
     this.localAddress = `${socket.localAddress ?? '?'}:${socket.localPort ?? 0}`;
@@ -342,7 +340,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   submit(command: DataCommand, args: readonly string[]): void {
     this.port.engine.activity.passedOn();
     this.pipeline.add({ kind: 'command', client: this, command, args, once: null }, true);
-    this.backPressure.hold(() => this.pipeline.whenFresh(NOTHING));
+    this.backPressure.hold(() => this.identity.consistency.whenReached('acknowledgedAfterElection', NOTHING));
   }
 
   reset(): void {
@@ -372,12 +370,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   push(push: Push, receivers = 1): void {
     if (this.closed) return;
     // One message may be longer than the limit.
-    if (this.#pushLength > UNSENT_MESSAGES_MAX) return this.#closeSlowSubscriber();
-    const { length } = push.resp3;
-    (this.#pushes ??= []).push(push);
-    this.#pushLength += length;
-    this.#pushBytes += PUSH_BYTES + Math.ceil(length / receivers);
-    this.#lastPushLength = length;
+    if (this.pushes.length > UNSENT_MESSAGES_MAX) return this.#closeSlowSubscriber();
+    this.pushes.add(push, receivers);
+    this.#lastPushLength = push.resp3.length;
     this.#receivers = receivers;
     this.port.memory.count(this);
     this.port.touch(this);
@@ -543,7 +538,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     if (this.closed || this.noEvict) return 0;
     const replyBytes =
       this.outputBytes - this.sharedBytes + this.writer.spentBytes + this.pipeline.earlyBytes;
-    return replyBytes + this.#pushBytes + this.inputBytes + this.queuedBytes;
+    return replyBytes + this.pushes.bytes + this.inputBytes + this.queuedBytes;
   }
 
   #countAllocated(bytes: number): void {
@@ -564,7 +559,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   get holds(): string {
-    return this.outputBytes + this.pipeline.earlyBytes + this.#pushBytes > this.inputBytes + this.queuedBytes
+    return this.outputBytes + this.pipeline.earlyBytes + this.pushes.bytes >
+      this.inputBytes + this.queuedBytes
       ? 'replies and messages that the client does not read'
       : 'a request or transaction that the client does not finish';
   }
@@ -581,7 +577,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   evict(message: string): void {
     this.port.warn(this, message);
     this.closed = true;
-    this.#pushes = null;
+    this.pushes.drop();
     this.writer.drop();
     this.destroy();
   }
@@ -602,7 +598,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     // The client's wait starts only when it has sent a whole request.
     if (!this.#owesReplies) this.#onProgress();
     this.activeAt = this.identity.wait.onInput();
-    this.pipeline.onInput();
+    this.identity.consistency.onInput();
     this.#parser.push(bytes, length);
     if (this.backPressure.stalled) {
       this.#parser.release();
@@ -659,8 +655,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       pipeline.beginRequest(postponed === null ? this.#parser.memoryBytes : 0);
       const { rejection } = this.#parser;
       if (rejection === null) dispatch(this, args);
-      else rejectUnresolved(this, args, rejection);
-      if (this.tracker !== null) this.#endCaching(args);
+      else rejectUnparsed(this, args, rejection);
       pipeline.endRequest();
     }
     if (this.#parser.error !== null && !this.closing) {
@@ -708,25 +703,14 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     return postponed === null ? !stalled : !staysPostponed(this, postponed);
   }
 
-  /** CLIENT CACHING applies to the next command, or to the transaction that the next command begins. */
-  #endCaching(args: readonly string[]): void {
-    if (this.transaction.open || this.backPressure.postponed !== null) return;
-    if (this.tracker !== null && args[0]?.toLowerCase() !== 'client') this.tracker.caching = false;
-  }
-
   // --- Output ----------------------------------------------------------------------------------------------
 
   #writePushes(): void {
-    if (this.#pushes === null) {
-      if (this.writer.length === 0) this.#receivers = 0;
+    if (!this.pushes.hasReady) {
+      if (this.writer.length === 0 && this.pushes.length === 0) this.#receivers = 0;
       return;
     }
-    const pushes = this.#pushes;
-    this.#pushes = null;
-    this.#pushLength = 0;
-    this.#pushBytes = 0;
-    const { protocol } = this;
-    for (const push of pushes) this.writer.raw(protocol === 3 ? push.resp3 : push.resp2);
+    this.pushes.write();
     if (this.outputBytes - this.#lastPushLength > UNSENT_MESSAGES_MAX) this.#closeSlowSubscriber();
   }
 

@@ -10,6 +10,7 @@ import { keySlot } from '../../store/slots/slot.ts';
 import { resolve, writeNamed } from '../commands/table.ts';
 import { isWrite, type Request } from '../engine/request.ts';
 import { ERRORS, errorText, loading } from '../errors.ts';
+import { levelOf } from './consistency.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { worksEarly } from './early.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
@@ -24,13 +25,58 @@ const SUBSCRIBER_COMMANDS: ReadonlySet<string> = new Set(
     .concat('ping', 'quit', 'reset'),
 );
 
-export function dispatch(connection: DispatchContext, args: readonly string[]): void {
+/** `hasWaited`: whether the request has already waited for the writes of other clients. */
+export function dispatch(
+  connection: DispatchContext,
+  args: readonly string[],
+  hasWaited: boolean = false,
+): void {
   const command = resolve(args);
+  const { identity } = connection;
+  // Another client may have been told that the permission is granted.
+  const isDenied = typeof command !== 'string' && identity.denialOf(command, args) !== null;
+  if (!hasWaited && (isDenied || mayOvertakePushes(connection, command)) && identity.consistency.mayBeBehind)
+    return dispatchLater(connection, args);
+  handle(connection, command, args, isDenied);
+  endCaching(connection, args);
+}
+
+/**
+ * Whether the reply could precede the pushes of acknowledged writes, because the leader does not order it.
+ */
+function mayOvertakePushes(connection: DispatchContext, command: Command | string): boolean {
+  const { identity, port, pipeline, transaction } = connection;
+  if (!identity.consistency.receivesPushes) return false;
+  if (port.proxy && port.shards?.isSharded === true) return true;
+  const isData = typeof command !== 'string' && command.kind === 'data';
+  return !pipeline.hasBuffered && (!isData || transaction.open || connection.onlyListens);
+}
+
+function dispatchLater(connection: DispatchContext, args: readonly string[]): void {
+  connection.identity.consistency.whenReached('acknowledged', () => {
+    if (connection.closing) return;
+    dispatch(connection, args, true);
+    connection.pipeline.endRequest();
+  });
+}
+
+/** CLIENT CACHING applies to the next command, or to the transaction that the next command begins. */
+function endCaching({ tracker, transaction, backPressure }: DispatchContext, args: readonly string[]): void {
+  if (tracker === null || transaction.open || backPressure.postponed !== null) return;
+  if (args[0]?.toLowerCase() !== 'client') tracker.caching = false;
+}
+
+function handle(
+  connection: DispatchContext,
+  command: Command | string,
+  args: readonly string[],
+  isDenied: boolean,
+): void {
   if (typeof command === 'string') return rejectUnresolved(connection, args, command);
   connection.lastCommand = command.name;
   if (awaitsStart(connection, command, args) || awaitsSlice(connection, command))
     return connection.backPressure.postpone(args);
-  const rejection = rejectionText(connection, command, args);
+  const rejection = rejectionText(connection, command, args, isDenied);
   if (rejection !== null) return reject(connection, command, rejection);
   if (isPaused(connection, command, args)) {
     connection.backPressure.postpone(args);
@@ -121,14 +167,14 @@ function rejectionText(
   connection: DispatchContext,
   command: Command,
   args: readonly string[],
+  isDenied: boolean,
 ): string | null {
   const { port, identity } = connection;
   if (!identity.authenticated && !command.flags.includes('no_auth') && !port.users.open)
     return errorText(ERRORS.noAuth);
   if (needsCatchUp(connection, command, args))
     return port.engine.leaderAddress() === null || port.engine.isStuck ? port.clusterDown() : loading();
-  const denial = identity.checkPermissions(command, args, connection.transaction.open);
-  if (denial !== null) return denial;
+  if (isDenied) return identity.checkPermissions(command, args, connection.transaction.open);
   return connection.onlyListens && !SUBSCRIBER_COMMANDS.has(command.name)
     ? `ERR Can't execute '${command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`
     : null;
@@ -146,11 +192,14 @@ function rejectQueued(connection: DispatchContext, command: Command): void {
   reject(connection, command, errorText(ERRORS.notInTransaction, { command: command.name }));
 }
 
-/**
- * Rejects a request with an unknown command or the wrong number of arguments, or whose arguments the parser
- * dropped.
- */
-export function rejectUnresolved(connection: DispatchContext, args: readonly string[], text: string): void {
+/** Rejects a request whose arguments the parser dropped. */
+export function rejectUnparsed(connection: DispatchContext, args: readonly string[], text: string): void {
+  rejectUnresolved(connection, args, text);
+  endCaching(connection, args);
+}
+
+/** Rejects a request with an unknown command or the wrong number of arguments. */
+function rejectUnresolved(connection: DispatchContext, args: readonly string[], text: string): void {
   const { port, transaction } = connection;
   const name = args[0]?.toLowerCase();
   // These words appear in HTTP requests. A web page can make a browser send commands to any local port in a
@@ -230,8 +279,7 @@ function local(connection: DispatchContext, command: LocalCommand, args: readonl
   countUnsupported(connection, command.name, args);
   connection.show(command, args);
   if (queued) return queueForNode(connection, command, args);
-  const run = (): void => connection.runLocal(command, args);
-  if (command.awaitsLeader === true && command.isNodeOnly?.(args) !== true)
-    connection.pipeline.whenFresh(run);
-  else connection.pipeline.whenIdle(run);
+  connection.identity.consistency.whenReached(levelOf(command, args), () =>
+    connection.runLocal(command, args),
+  );
 }

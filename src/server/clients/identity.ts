@@ -7,6 +7,7 @@ import { denialText, permittedTo, type Requester } from '../access/permission.ts
 import type { User } from '../access/users.ts';
 import { describeSession } from '../commands/client.ts';
 import type { ClientIdentity, Request } from '../engine/request.ts';
+import { Consistency } from './consistency.ts';
 import type { PipelinedConnection } from './pipeline.ts';
 
 export class Identity implements ClientIdentity, Requester {
@@ -15,6 +16,7 @@ export class Identity implements ClientIdentity, Requester {
   /** Whether the client has authenticated, or was admitted without a password. */
   authenticated = false;
   readonly wait: ClientWait;
+  readonly consistency: Consistency;
   readonly #connection: PipelinedConnection;
   /** Not null until it is confirmed that `default` needed no password when the client was admitted. */
   #pendingCheck: object | null = null;
@@ -25,6 +27,7 @@ export class Identity implements ClientIdentity, Requester {
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
+    this.consistency = new Consistency(connection);
     this.wait = new ClientWait(connection.port.interruptions, () => connection.disconnect());
     this.user = connection.port.users.default;
     this.#admitAsDefault();
@@ -102,7 +105,7 @@ export class Identity implements ClientIdentity, Requester {
    */
   authenticateByCertificate(name: string): void {
     this.#certified = name;
-    this.#connection.pipeline.whenFresh(() => {
+    this.consistency.whenReached('acknowledgedAfterElection', () => {
       this.reauthenticate();
       if (!this.authenticated)
         this.#logDenial({ reason: 'auth', context: 'toplevel', object: 'TLS', user: name });
@@ -161,12 +164,15 @@ export class Identity implements ClientIdentity, Requester {
    * LOG.
    */
   checkPermissions(command: CommandSpec, args: readonly string[], inTransaction: boolean): string | null {
-    const denial = this.user.restricted
-      ? this.user.permissions.check(command, args, this.#connection.nextDatabase)
-      : null;
+    const denial = this.denialOf(command, args);
     if (denial === null) return null;
     this.noteDenial(denial, command, args, inTransaction);
     return denialText(this.user, command, denial);
+  }
+
+  denialOf(command: CommandSpec, args: readonly string[]): Denial | null {
+    const { user } = this;
+    return user.restricted ? user.permissions.check(command, args, this.#connection.nextDatabase) : null;
   }
 
   noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {

@@ -117,8 +117,6 @@ export class KeyWait {
   block({ wait, seen }: Blocked): void {
     const request = this.#request;
     if (request === null || wait === null) throw new Error('a request was blocked that cannot wait');
-    // The requests before this one have their replies.
-    this.#connection.tracker?.onReplied();
     if (this.#copies > 1 || this.#burstMax < BURST_MAX) this.#burstMax = 1;
     // If no copy has found anything, this one blocks as the first.
     if (++this.#misses === this.#copies) this.#copies = 1;

@@ -20,12 +20,14 @@ import type { Client, Request, RequestGroup } from '../engine/request.ts';
 import { replyTooLong } from '../errors.ts';
 import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
 import { ClientWrapper } from '../engine/client-wrapper.ts';
+import type { PushQueue } from '../pubsub/push-queue.ts';
 import type { NodeCall } from './transaction.ts';
 
 export class MixedTransaction extends ClientWrapper {
   /** The transaction runs alone, so no backpressure applies to it. */
   readonly flowControl = null;
-  readonly reply: ReplyEncoder = new ReplyEncoder(noReply, OUTPUT_BYTES_MAX);
+  readonly #pushes: PushQueue;
+  readonly #replies = new ReplyEncoder(noReply, OUTPUT_BYTES_MAX);
   readonly #calls: readonly NodeCall[];
   readonly #run: (call: NodeCall) => void;
   readonly #ran: () => void;
@@ -34,11 +36,24 @@ export class MixedTransaction extends ClientWrapper {
    * `run` runs a local command and writes its reply to the client. `ran` is called before that, if the
    * transaction ran.
    */
-  constructor(client: Client, calls: readonly NodeCall[], run: (call: NodeCall) => void, ran: () => void) {
+  constructor(
+    client: Client & { readonly pushes: PushQueue },
+    calls: readonly NodeCall[],
+    run: (call: NodeCall) => void,
+    ran: () => void,
+  ) {
     super(client);
+    this.#pushes = client.pushes;
     this.#calls = calls;
     this.#run = run;
     this.#ran = ran;
+  }
+
+  /** Pushes that arise from now on follow the reply to EXEC. */
+  get reply(): ReplyWriter {
+    this.#pushes.write();
+    this.#pushes.isReplyOpen = true;
+    return this.#replies;
   }
 
   get group(): RequestGroup | null {
@@ -46,14 +61,16 @@ export class MixedTransaction extends ClientWrapper {
   }
 
   complete(request: Request, outcome: Outcome): void {
+    this.#pushes.isReplyOpen = outcome.kind === 'replied';
     if (outcome.kind !== 'replied') return this.client.complete(request, outcome);
     // The log entry is still being applied here. Local commands run later, because they may request a
     // snapshot.
     atCallbackEnd(() => {
       const { reply } = this.client;
-      if (this.reply.overflowed) reply.error(replyTooLong(OUTPUT_BYTES_MAX));
-      else this.#merge(new ByteReader(this.reply.view()), reply);
-      this.client.complete(request, replied(outcome.repeated, this.reply.length));
+      if (this.#replies.overflowed) reply.error(replyTooLong(OUTPUT_BYTES_MAX));
+      else this.#merge(new ByteReader(this.#replies.view()), reply);
+      this.#pushes.isReplyOpen = false;
+      this.client.complete(request, replied(outcome.repeated, this.#replies.length));
     });
   }
 

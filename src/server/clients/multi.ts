@@ -12,6 +12,7 @@ import { keySlot } from '../../store/slots/slot.ts';
 import { REPLIED } from '../engine/outcome.ts';
 import { isWrite, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
+import { levelOf, strongestOf } from './consistency.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { slotRejection } from './slots.ts';
 import { MixedTransaction } from './mixed-transaction.ts';
@@ -193,11 +194,6 @@ function execMixed(
     client.reply.array(0);
     client.complete(request, REPLIED);
   };
-  if (
-    nodeCalls.some(
-      ({ command, args }) => command.awaitsLeader === true && command.isNodeOnly?.(args) !== true,
-    )
-  )
-    pipeline.whenFresh(run);
-  else pipeline.whenIdle(run);
+  const level = strongestOf(nodeCalls.map(({ command, args }) => levelOf(command, args)));
+  connection.identity.consistency.whenReached(level, run);
 }

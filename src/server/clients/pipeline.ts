@@ -11,8 +11,6 @@
 import { keysOf } from '../../store/command.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
-import { submitNoop } from '../engine/read-round.ts';
 import { type NotRun, type Outcome, writeCopiedReply } from '../engine/outcome.ts';
 import {
   type CommandRequest,
@@ -63,8 +61,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   #groupLengthMax = Infinity;
   /** Requests that were completed since none was pending. */
   #completed = 0;
-  /** The state of a ReadIndex round that began after the connection's last input and its last request. */
-  #round: 'none' | 'begun' | 'confirmed' = 'none';
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
@@ -105,10 +101,13 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     return this.#lastWriteIndex;
   }
 
-  /** The writer for the next reply. */
+  /** The writer for the next reply, which follows the pushes so far. */
   get reply(): ReplyWriter {
     if (this.#group.isCut) this.#group.rejectOvertaken();
-    return this.isMuted ? noReply : this.#connection.writer;
+    const connection = this.#connection;
+    // MONITOR gets a command before it has run, but must show the client's own after its reply.
+    if (connection.pushes.hasReady && !connection.monitors) connection.pushes.write();
+    return this.isMuted ? noReply : connection.writer;
   }
 
   /** Returns the memory of the parsed requests. The count restarts when all of them are complete. */
@@ -184,7 +183,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     this.#replies.add();
     this.#pending = 1;
     this.#route = 'read';
-    this.#round = 'none';
     this.#connection.backPressure.hold(then);
   }
 
@@ -193,34 +191,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     if (this.idle) return run();
     this.#connection.backPressure.hold(run);
     this.#connection.port.engine.expediteRenewals();
-  }
-
-  /**
-   * Like `whenIdle`, but also waits until this node has applied everything that was acknowledged anywhere
-   * before the request arrived, or that this connection has seen. If there is no leader for longer than an
-   * election takes, `run` sees the state that this node has.
-   */
-  whenFresh(run: () => void): void {
-    this.whenIdle(() => {
-      if (this.#round === 'confirmed') return run();
-      this.expectReply(run);
-      this.#refresh(this.#connection.port.monotonic() + LEADER_WAIT_MS);
-    });
-  }
-
-  /** Call when bytes arrive. Earlier rounds may have missed a write that the client knows of. */
-  onInput(): void {
-    this.#round = 'none';
-  }
-
-  #refresh(until: number): void {
-    const client = this.#connection;
-    this.#round = 'begun';
-    submitNoop(client.port.engine, 'read', (isFresh) => {
-      if (isFresh && this.#round === 'begun') this.#round = 'confirmed';
-      if (isFresh || client.closed || client.closing || client.port.monotonic() >= until) client.endPending();
-      else setTimeout(() => this.#refresh(until), LEADER_CHECK_MS).unref();
-    });
   }
 
   /** If the pipeline is idle, lets parsing continue, and runs the callback that was waiting for that. */
@@ -255,11 +225,8 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   }
 
   #send(requests: Request[]): void {
-    const { port, tracker } = this.#connection;
+    const { port } = this.#connection;
     this.#pending += requests.length;
-    this.#round = 'none';
-    if (tracker !== null && isRemote(this.#route))
-      for (const request of requests) tracker.onForwarded(request);
     port.router.submitGroup(this.#route, this.#group.add(requests), this.#connection);
   }
 
@@ -306,7 +273,7 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   }
 
   #endGroup(): void {
-    const { port, keyWait, tracker, transaction } = this.#connection;
+    const { port, keyWait, transaction } = this.#connection;
     if (this.#buffered.length === 0) transaction.requestedWatchBytes = 0;
     if (this.#groupLengthMax !== Infinity)
       this.#groupLengthMax = Math.max(GROUP_LENGTH_MIN, GROUP_GROWTH * this.#completed);
@@ -318,7 +285,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
       // The route may not have seen yet that its group has ended.
       this.#group = new Group<Request>(this);
     }
-    tracker?.onReplied();
   }
 
   handBack(requests: Request[], { reason }: NotRun): void {

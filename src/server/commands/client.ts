@@ -151,7 +151,6 @@ export const clientCommands: readonly LocalCommand[] = [
         {
           ...administrative,
           name: 'unblock',
-          consistency: 'cluster',
           usage: '<client-id> [TIMEOUT|ERROR]',
           arity: -3,
           summary: 'Unblocks a blocked client, as if its timeout had passed or with an error.',

@@ -235,8 +235,8 @@ export interface LocalCommand extends CommandSpec {
   readonly kind: 'local';
   readonly subcommands?: readonly (LocalCommand | DataCommand)[];
   /**
-   * `cluster`: the command follows all writes that were acknowledged on any node. `node`: it concerns only this
-   * node or connection. Both run without a leader too: see `clients/consistency.ts`.
+   * - `cluster`: the command follows all writes that were acknowledged on any node.
+   * - `node`: it follows only the requests of its connection. See `clients/consistency.ts`.
    */
   readonly consistency: 'cluster' | 'node';
   /** Picks the calls of a `cluster` command that count as `node`. */

@@ -57,6 +57,7 @@ import { compactLog, type LogRead, LogWriter, readLog } from './log-io.ts';
 import { commitUpgrade, PendingChanges, STOPPED } from './pending-changes.ts';
 import { ReplicaCheck } from './replica-check.ts';
 import { submitNoop } from './read-round.ts';
+import type { CommitNotice } from './reply-position.ts';
 import type { Lane, Request, RequestGroup } from './request.ts';
 import { Requests } from './requests.ts';
 import { Snapshotter } from './snapshotter.ts';
@@ -621,6 +622,10 @@ export class Driver implements Engine {
 
   expediteRenewals(): void {
     this.#requests.expediteRenewals();
+  }
+
+  onCommitNotice({ term, index }: CommitNotice): void {
+    this.#step({ type: 'commitNotice', term, index });
   }
 
   announceCommit(): void {

@@ -9,6 +9,7 @@ import type { Activity } from '../activity/activity.ts';
 import type { NodeAddress, NodeStatus, Replication, SnapshotStatus } from '../status.ts';
 import type { Freshness } from './apply-lag.ts';
 import type { BlockedClients } from './blocking/blocked-clients.ts';
+import type { CommitNotice } from './reply-position.ts';
 import type { Lane, Request, RequestGroup } from './request.ts';
 import type { StoreEvents } from './store-events.ts';
 
@@ -64,6 +65,8 @@ export interface Engine {
   handBackHeld(group: RequestGroup): void;
   /** Calls back when this node has applied everything acknowledged until now; never without a leader. */
   whenFresh(run: () => void): void;
+  /** Commits the entries of the notice if this node has them, and may apply them within this call. */
+  onCommitNotice(notice: CommitNotice): void;
   /**
    * For reads that access the store directly, after their ReadIndex round. Waits for the cross-shard
    * transactions that have locked the slot now, or any slot if it is null. Resolves to null, or to the error

@@ -32,6 +32,7 @@ export class StoreEvents implements StoreEventHandlers {
     cleared: [],
     crossedSlots: [],
     dequeued: [],
+    entryEnded: [],
     event: [],
     leaseEnded: [],
     leasesAdded: [],
@@ -148,6 +149,10 @@ export class StoreEvents implements StoreEventHandlers {
 
   scriptNeedsOneShard(command: string, reason: 'undeclaredKey' | 'inScript'): void {
     for (const watcher of this.#watchers.scriptNeedsOneShard) watcher.scriptNeedsOneShard(command, reason);
+  }
+
+  entryEnded(): void {
+    for (const watcher of this.#watchers.entryEnded) watcher.entryEnded();
   }
 
   restored(): void {

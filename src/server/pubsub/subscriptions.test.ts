@@ -91,7 +91,7 @@ test('in RESP3 messages are pushes that never split a reply, and other commands 
   await one.through('-ERR value is not an integer or out of range\r\n');
   one.request('SUBSCRIBE a', 'MULTI', 'PUBLISH a inside', 'SET k v', 'EXEC', 'GET k');
   await one.expect('>3', '$9', 'subscribe', '$1', 'a', ':1', '+OK', '+QUEUED', '+QUEUED');
-  await one.expect('*2', ':1', '+OK', '$1', 'v', '>3', '$7', 'message', '$1', 'a', '$6', 'inside');
+  await one.expect('*2', ':1', '+OK', '>3', '$7', 'message', '$1', 'a', '$6', 'inside', '$1', 'v');
   // The counts are not a map in RESP3 either: client libraries expect what Redis sends.
   one.request('PUBSUB NUMSUB a');
   await one.expect('*2', '$1', 'a', ':1');

@@ -4,8 +4,6 @@
  */
 import { beforeEach, expect, test } from 'vitest';
 import type { ClientPort } from '../clients/client-port.ts';
-import { REPLIED } from '../engine/outcome.ts';
-import { reportOutcome, type Request } from '../engine/request.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import type { RawClient } from '../testing/socket.ts';
@@ -16,15 +14,11 @@ let engine: FakeEngine;
 let port: ClientPort;
 let reader: RawClient;
 let writer: RawClient;
-/** Requests that were forwarded to the leader and wait for their replies. */
-let forwarded: Request[];
 
 beforeEach(async () => {
   engine = new FakeEngine();
-  forwarded = [];
   port = await openPort(engine, {
     maxRequestBytes: 1024 * 1024,
-    forwarder: { submit: (request) => forwarded.push(request) },
     proxy: true,
   });
   reader = await connectTo(port);
@@ -191,40 +185,6 @@ test('a follower sends invalidations for the writes it applies to the clients th
   await track();
   await reader.exchange(['GET a', '_']);
   apply('SET a 1');
-  await reader.expect(invalidate('a'));
-});
-
-/** Replies to a forwarded read. */
-function reply(value: string): void {
-  const request = forwarded.shift()!;
-  request.client.reply.bulk(value);
-  reportOutcome(request, REPLIED);
-}
-
-async function passedOn(): Promise<void> {
-  await until(() => forwarded.length > 0);
-}
-
-test('a key that changes while a forwarded read is in flight is invalidated again after the reply', async () => {
-  engine.leading = false;
-  engine.leader = OTHER;
-  await track();
-  reader.request('GET a');
-  await passedOn();
-  // The reply may have this change already, or a later one: the node can't know.
-  apply('SET a 1');
-  await reader.expect(invalidate('a'));
-  reply('1');
-  await reader.expect('$1', '1', invalidate('a'));
-  // The client may still have cached the value: some clients process an invalidation before a reply that
-  // arrives with it.
-  apply('SET a 2');
-  await reader.expect(invalidate('a'));
-  reader.request('GET a');
-  await passedOn();
-  reply('1');
-  await reader.expect('$1', '1');
-  apply('SET a 3');
   await reader.expect(invalidate('a'));
 });
 

@@ -3,20 +3,14 @@
  *
  * ```
  *   a client reads a key ──▶ remembered, as the read runs ─┐
- *                                                          ├─▶ `invalidate` after the replies of the turn
+ *                                                          ├─▶ `invalidate` before the next reply
  *   the key changes on this node, by any client ───────────┘
  * ```
  *
  * Only changes on this node count. The store of the node, leader or follower, reports every change as it
  * applies the log: a write of any client, an expiry or an eviction. A read that runs on this node is
- * remembered in the same step, so no change falls between the two.
- *
- * A read that is forwarded to the leader (`--proxy`) runs on a state that this node may not have reached yet,
- * or may have moved past before the reply arrives. So its keys are remembered when the read is sent. If a key
- * has changed by the time of the reply, the client gets another invalidation after the reply, and one for the
- * next change, too. A client may get an invalidation for a change that its copy has already, but never misses
- * one. A forwarded write comes back through the log like that of any client, so NOLOOP does not suppress the
- * invalidation for its client.
+ * remembered in the same step, so no change falls between the two. For a read that runs on the leader, see
+ * `forwarded-reads.ts`.
  *
  * A node that falls behind, cut off from the others, sends invalidations late: the cached copies are as old
  * as the node's own state. When a snapshot replaces that state, the node can't know what has changed. Then,
@@ -32,7 +26,6 @@
  * while there are such connections.
  */
 import { LargeMap } from '../../store/base/large-map.ts';
-import { atCallbackEnd } from '../../transport/callback-end.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
 import { type DataCommand, keysOf, runCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
@@ -41,6 +34,8 @@ import type { ClientMemory } from '../client-memory.ts';
 import { callsOf, type Request } from '../engine/request.ts';
 import type { StoreEvents, StoreWatcher } from '../engine/store-events.ts';
 import type { Push } from '../resp/push.ts';
+import { ForwardedReads } from './forwarded-reads.ts';
+import type { PushQueue } from './push-queue.ts';
 import { pushOf, type Subscriber } from './subscriptions.ts';
 
 /** RESP2 clients can't get invalidations on the connection that reads. Another connection gets them here. */
@@ -112,6 +107,8 @@ export class Tracker {
   redirectBroken = false;
   /** `null` once tracking has ended. */
   reader: Reader | null;
+  /** Set while the connection has forwarded requests. */
+  forwarded: ForwardedReads | null = null;
 
   readonly #tracking: Tracking;
   /** Cached wrappers of commands, by role: read, write or both. */
@@ -122,8 +119,6 @@ export class Tracker {
   };
   /** The wrappers that track reads. */
   readonly #reads = new Set<DataCommand>();
-  /** Keys of reads that were forwarded to the leader and have no reply yet. */
-  #forwardedKeys: string[] = [];
 
   constructor(tracking: Tracking, reader: Reader, options: TrackingOptions) {
     this.#tracking = tracking;
@@ -146,23 +141,11 @@ export class Tracker {
   }
 
   /** Records a request that is forwarded to the leader instead of running here. */
-  onForwarded(request: Request): void {
-    const calls = callsOf(request);
-    for (const { command, args } of calls) {
-      if (!this.#reads.has(command)) continue;
-      for (const key of keysOf(command, args)) {
-        this.#tracking.remember(this, key);
-        this.#forwardedKeys.push(key);
-      }
-    }
-  }
-
-  /** Call when all forwarded requests have their replies. */
-  onReplied(): void {
-    if (this.#forwardedKeys.length === 0) return;
-    const keys = new Set(this.#forwardedKeys);
-    this.#forwardedKeys = [];
-    for (const key of keys) this.#tracking.invalidateIfForgotten(this, key);
+  onForwarded(request: Request, pushes: PushQueue): void {
+    if (this.reader === null) return;
+    const forwarded = (this.forwarded ??= new ForwardedReads(pushes, this.#reads));
+    for (const call of callsOf(request))
+      for (const key of forwarded.keysOf(call)) this.#tracking.addForwardedRead(this, key);
   }
 
   #wrap(command: DataCommand, role: Role): DataCommand {
@@ -226,6 +209,13 @@ interface Broadcast {
    * or for one without NOLOOP.
    */
   readonly changed: LargeMap<string, Tracker | false>;
+  /** The trackers with NOLOOP, and the keys that others have changed during their forwarded requests. */
+  readonly changedByOthers: Map<Tracker, Set<string>>;
+}
+
+interface Change {
+  readonly key: string;
+  isExpiry: boolean;
 }
 
 export class Tracking {
@@ -242,6 +232,11 @@ export class Tracking {
   #endedBytes = 0;
   /** Clients that may have a copy, by key; nearly always one. Some of them may have ended their tracking. */
   readonly #table = new Map<string, Tracker | Set<Tracker>>();
+  /** Clients with a forwarded read, by key. */
+  readonly #forwardedReads = new Map<string, Set<Tracker>>();
+  /** The latest change that was deferred for forwarded requests. An expiry is reported after its change. */
+  #deferredChange: Change | null = null;
+  readonly #redirectTargets = new WeakSet<Reader>();
   #tableBytes = 0;
   #items = 0;
   /** 0: no limit. */
@@ -259,11 +254,13 @@ export class Tracking {
     cleared: () => this.#clearedAll(),
     swapped: (_database, hasNext) => hasNext === true || this.#clearedAll(),
     restored: () => this.#clearedAll(),
+    entryEnded: () => this.#broadcast(),
     event: (type, event, key) => {
+      if (type !== 'x' && event !== 'hexpired') return;
+      if (key === this.#deferredChange?.key) this.#deferredChange.isExpiry = true;
       // The client's own write found an expired key or hash field. The client did not cause that change, so
       // it is notified.
-      if (key === this.#suppressedKey && (type === 'x' || event === 'hexpired') && this.writer !== null)
-        this.#sendInvalidation(this.writer, [key]);
+      if (key === this.#suppressedKey && this.writer !== null) this.#sendInvalidation(this.writer, [key]);
     },
   };
 
@@ -296,6 +293,11 @@ export class Tracking {
     return this.#prefixes.size;
   }
 
+  /** Whether the connection may get the invalidations of another. */
+  redirectsTo(reader: Reader): boolean {
+    return this.#trackers.size > 0 && this.#redirectTargets.has(reader);
+  }
+
   /** Starts tracking for a connection, or continues with other options. */
   start(
     tracker: Tracker | null,
@@ -307,6 +309,8 @@ export class Tracking {
     own.options = options;
     own.redirectBroken = false;
     this.#trackers.add(own);
+    const target = this.#readers.get(options.redirect);
+    if (target !== undefined) this.#redirectTargets.add(target);
     this.#unwatch ??= this.#events.watch(this.#watcher);
     if (!options.broadcast) return own;
     for (const prefix of prefixes.length === 0 ? [''] : prefixes) {
@@ -316,21 +320,26 @@ export class Tracking {
         prefix,
         trackers: new Set(),
         changed: new LargeMap(),
+        changedByOthers: new Map(),
       };
       broadcast.trackers.add(own);
       this.#prefixes.set(prefix, broadcast);
       this.#prefixIndex.add(prefix, broadcast);
     }
+    if (options.noLoop)
+      for (const prefix of own.prefixes) this.#prefixes.get(prefix)?.changedByOthers.set(own, new Set());
     return own;
   }
 
   /** Ends tracking for a connection. Its keys stay remembered until they change. */
   end(tracker: Tracker): void {
     tracker.reader = null;
+    this.endForwarding(tracker);
     this.#trackers.delete(tracker);
     for (const prefix of tracker.prefixes) {
       const broadcast = this.#prefixes.get(prefix);
       broadcast?.trackers.delete(tracker);
+      broadcast?.changedByOthers.delete(tracker);
       if (broadcast?.trackers.size !== 0) continue;
       this.#prefixes.delete(prefix);
       this.#prefixIndex.delete(prefix, broadcast);
@@ -387,20 +396,34 @@ export class Tracking {
     this.#evictOldest(key);
   }
 
-  /**
-   * Sends an invalidation for the key unless the key is still remembered, and remembers it again: a client
-   * that gets the invalidation together with the reply may process the reply last.
-   */
-  invalidateIfForgotten(tracker: Tracker, key: string): void {
+  addForwardedRead(tracker: Tracker, key: string): void {
+    if (tracker.forwarded?.isCached.has(key) !== false) return;
     const known = this.#table.get(key);
-    if (known === tracker || (known instanceof Set && known.has(tracker))) return;
-    this.#sendInvalidation(tracker, [key]);
-    this.remember(tracker, key);
+    tracker.forwarded.isCached.set(key, known === tracker || (known instanceof Set && known.has(tracker)));
+    this.#forwardedReads.set(key, (this.#forwardedReads.get(key) ?? new Set<Tracker>()).add(tracker));
+  }
+
+  /** Call when the deferred changes are replayed. Remembers the keys that are still cached. */
+  endForwarding(tracker: Tracker): void {
+    const { forwarded } = tracker;
+    if (forwarded === null) return;
+    tracker.forwarded = null;
+    for (const [key, isCached] of forwarded.isCached) {
+      const trackers = this.#forwardedReads.get(key);
+      trackers?.delete(tracker);
+      if (trackers?.size === 0) this.#forwardedReads.delete(key);
+      if (isCached) this.remember(tracker, key);
+    }
   }
 
   /** Invalidates all copies of one client. */
   invalidateAllKeys(tracker: Tracker): void {
-    this.#sendInvalidation(tracker, null);
+    const { forwarded } = tracker;
+    if (forwarded === null) return this.#sendInvalidation(tracker, null);
+    forwarded.pushes.defer(() => {
+      for (const key of forwarded.isCached.keys()) forwarded.isCached.set(key, false);
+      this.#sendInvalidation(tracker, null);
+    });
   }
 
   /** Forgets the keys that have been remembered for longest while there are too many. */
@@ -422,18 +445,36 @@ export class Tracking {
   #changed(key: string): void {
     if (this.#prefixes.size > 0) this.#prefixIndex.some(key, this.#recordChange, null);
     const known = this.#table.get(key);
-    if (known !== undefined) this.#invalidate(key, known, this.writer);
+    this.#deferredChange = null;
+    if (known !== undefined) this.#invalidate(key, known, true);
+    const readers = this.#forwardedReads.get(key);
+    if (readers !== undefined) for (const tracker of readers) this.#deferChange(tracker, key);
   }
 
-  /** `exempt`: the client with NOLOOP that has changed the key. */
-  #invalidate(key: string, known: Tracker | Set<Tracker>, exempt: Tracker | null = null): void {
+  #deferChange(tracker: Tracker, key: string): void {
+    const { forwarded, options } = tracker;
+    const change = (this.#deferredChange ??= { key, isExpiry: false });
+    forwarded?.pushes.defer(() => {
+      const isCached = forwarded.isCached.get(key);
+      if (isCached === false) return;
+      if (isCached === true) forwarded.isCached.set(key, false);
+      if (!options.noLoop || !forwarded.isOwnChange || change.isExpiry)
+        this.#sendInvalidation(tracker, [key]);
+    });
+  }
+
+  /** `hasChanged`: false if the key is only forgotten. */
+  #invalidate(key: string, known: Tracker | Set<Tracker>, hasChanged = false): void {
     this.#table.delete(key);
     const setBytes = known instanceof Tracker ? 0 : SET_BYTES + known.size * ITEM_BYTES;
     this.#count(-(key.length + KEY_OVERHEAD_BYTES + setBytes));
     this.#items -= known instanceof Tracker ? 1 : known.size;
     const keys = [key];
     for (const tracker of known instanceof Tracker ? [known] : known) {
-      if (tracker === exempt) this.#suppressedKey = key;
+      const { forwarded, options } = tracker;
+      if (forwarded?.isCached.has(key) === true) continue;
+      if (hasChanged && tracker === this.writer) this.#suppressedKey = key;
+      else if (hasChanged && forwarded !== null && options.noLoop) this.#deferChange(tracker, key);
       else this.#sendInvalidation(tracker, keys);
     }
   }
@@ -441,7 +482,7 @@ export class Tracking {
   /** Invalidates all keys. */
   #clearedAll(): void {
     this.#forgetAll();
-    for (const tracker of this.#trackers) this.#sendInvalidation(tracker, null);
+    for (const tracker of this.#trackers) this.invalidateAllKeys(tracker);
   }
 
   #forgetAll(): void {
@@ -455,23 +496,33 @@ export class Tracking {
 
   readonly #recordChange = (broadcast: Broadcast, key: string): boolean => {
     const { changed } = broadcast;
-    // Once for all changes that one turn of the event loop has applied.
-    if (changed.size === 0 && this.#dueBroadcasts.push(broadcast) === 1)
-      atCallbackEnd(() => this.#broadcast());
+    if (changed.size === 0) this.#dueBroadcasts.push(broadcast);
+    for (const [{ forwarded, options }, keys] of broadcast.changedByOthers)
+      if (options.noLoop) forwarded?.pushes.defer(() => void (forwarded.isOwnChange || keys.add(key)));
     const writer = this.writer ?? false;
     changed.set(key, (changed.get(key) ?? writer) === writer ? writer : false);
     return false;
   };
 
+  /** Sends one message for each prefix with the changes of an entry. */
   #broadcast(): void {
+    if (this.#dueBroadcasts.length === 0) return;
     const due = this.#dueBroadcasts.sort((one, other) => (one.prefix < other.prefix ? -1 : 1));
     this.#dueBroadcasts = [];
-    for (const { trackers, changed } of due) {
+    for (const { trackers, changed, changedByOthers } of due) {
       const keys = [...changed.keys()].sort();
       const all = new Messages(keys, trackers.size);
       for (const tracker of trackers) {
         const news = tracker.options.noLoop ? keys.filter((key) => changed.get(key) !== tracker) : keys;
-        if (news.length > 0) this.#send(tracker, news.length === keys.length ? all : new Messages(news));
+        const byOthers = tracker.options.noLoop ? changedByOthers.get(tracker) : undefined;
+        const send = (some: readonly string[]): void => {
+          if (some.length > 0) this.#send(tracker, some.length === keys.length ? all : new Messages(some));
+        };
+        if (tracker.forwarded === null) send(news);
+        else
+          tracker.forwarded.pushes.defer(() =>
+            send(byOthers ? keys.filter((key) => byOthers.delete(key)) : keys),
+          );
       }
       changed.clear();
     }

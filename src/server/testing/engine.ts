@@ -110,6 +110,8 @@ export class FakeEngine implements Engine {
 
   handBackHeld(): void {}
 
+  onCommitNotice(): void {}
+
   /** Number of pending requests. */
   get open(): number {
     return this.#queues.log.length + this.#queues.read.length;

@@ -81,6 +81,8 @@ export interface StoreListener {
   crossedSlots?(first: string, other: string): void;
   /** A script has run a command in a way that only a cluster of one shard supports. */
   scriptNeedsOneShard?(command: string, reason: 'undeclaredKey' | 'inScript'): void;
+  /** An entry has been applied completely. */
+  entryEnded?(): void;
   /** A snapshot has replaced the whole state. */
   restored(): void;
 }

@@ -1,0 +1,186 @@
+/** A proxy that applies entries only in a ReadIndex round, or when the test says so. */
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { applyWrite } from '../../store/apply-batch.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
+import { noReply } from '../../store/reply.ts';
+import { Users } from '../access/users.ts';
+import { systemClock } from '../clock.ts';
+import { catalogue } from '../commands/table.ts';
+import { isWrite, type Request } from '../engine/request.ts';
+import { Forwarder } from '../routing/follower.ts';
+import { runForwarded } from '../routing/leader.ts';
+import { Router } from '../routing/router.ts';
+import { ownShard } from '../routing/target.ts';
+import { FakeEngine, OTHER, SELF } from '../testing/engine.ts';
+import { connectTo, openPort } from '../testing/port.ts';
+import type { RawClient } from '../testing/socket.ts';
+import { until } from '../testing/until.ts';
+
+let follower: FakeEngine;
+let format: number;
+let unapplied: Request[][];
+let beforeResponse: () => Promise<void> | void;
+/** A RESP3 client of the follower, and a client of the leader. */
+let client: RawClient;
+let other: RawClient;
+
+function replicate(): void {
+  const { store, blocked } = follower;
+  for (const writes of unapplied.splice(0)) {
+    store.beginEntry(store.appliedIndex + 1, follower.now(), FORMAT_MAX);
+    for (const write of writes)
+      if (write.kind === 'command' || write.kind === 'transaction')
+        applyWrite(store, write, noReply, 0, FORMAT_MAX);
+    store.endEntry();
+    blocked.applied();
+  }
+}
+
+function usersOf(engine: FakeEngine): Users {
+  const users = new Users(null, catalogue);
+  users.attach(engine);
+  return users;
+}
+
+beforeEach(async () => {
+  const leader = new FakeEngine();
+  const users = usersOf(leader);
+  follower = Object.assign(new FakeEngine(), { leading: false, leader: OTHER, beforeRun: replicate });
+  [format, unapplied, beforeResponse] = [FORMAT_MAX, [], () => {}];
+  leader.events.watch({
+    entryEnded: () =>
+      unapplied.push(
+        leader.taken
+          .splice(0)
+          .map(({ request }) => request)
+          .filter(isWrite),
+      ),
+  });
+  const forwarder = new Forwarder({
+    target: { ...ownShard(SELF.id, follower), format: () => format },
+    clock: systemClock,
+    async ask(_to, body) {
+      const response = await runForwarded(leader, body, users);
+      await beforeResponse();
+      return response;
+    },
+  });
+  onTestFinished(() => forwarder.stop());
+  other = await connectTo(await openPort(leader, { users }));
+  client = await connectTo(
+    await openPort(follower, {
+      users: usersOf(follower),
+      proxy: true,
+      router: new Router(follower, forwarder),
+    }),
+  );
+  client.request('HELLO 3');
+  await client.through('modules\r\n*0\r\n');
+});
+
+const bulk = (text: string): string => `$${text.length}\r\n${text}`;
+const invalidate = (key: string): string => ['>2', bulk('invalidate'), '*1', bulk(key)].join('\r\n');
+const push = (kind: string, last: string): string => ['>3', bulk(kind), bulk('c'), last].join('\r\n');
+
+describe.each([
+  ['behind', () => {}],
+  ['ahead of', replicate],
+])('at a follower that is %s the response', (_when, step) => {
+  beforeEach(() => void (beforeResponse = step));
+
+  test('an invalidation directly follows the reply to its write', async () => {
+    client.request('CLIENT TRACKING ON', 'GET k', 'SET k 1', 'SET k 2', 'GET k', 'PING');
+    await client.expect('+OK', '_', '+OK', invalidate('k'), '+OK', bulk('2'), '+PONG');
+    await other.exchange(['SET k 3', '+OK']);
+    client.request('GET k', 'PING');
+    await client.expect(invalidate('k'), bulk('3'), '+PONG');
+  });
+
+  test.each(['NOLOOP', 'NOLOOP BCAST'])('%s suppresses only the own writes', async (options) => {
+    await client.exchange([`CLIENT TRACKING ON ${options}`, '+OK'], ['EXISTS j k', ':0']);
+    await other.exchange(['SET j 1', '+OK']);
+    client.request('SET k 1');
+    await client.expect(invalidate('j'), '+OK');
+    await client.exchange(['PING', '+PONG']);
+  });
+
+  test('a key that a transaction reads after its write stays tracked', async () => {
+    client.request('CLIENT TRACKING ON', 'MULTI', 'SET k 1', 'GET k', 'EXEC', 'PING');
+    await client.expect('+OK', '+OK', '+QUEUED', '+QUEUED', '*2', '+OK', bulk('1'), '+PONG');
+    await other.exchange(['SET k 2', '+OK']);
+    client.request('PING');
+    await client.expect(invalidate('k'), '+PONG');
+  });
+
+  test('an invalidation follows a transaction with a local command', async () => {
+    client.request('CLIENT TRACKING ON', 'MULTI', 'GET k', 'CLIENT GETNAME', 'SET k 1', 'EXEC');
+    await client.expect(
+      '+OK',
+      '+OK',
+      '+QUEUED',
+      '+QUEUED',
+      '+QUEUED',
+      '*3',
+      '_',
+      '_',
+      '+OK',
+      invalidate('k'),
+    );
+  });
+});
+
+describe.each([FORMAT_OF.forwardingChannel - 1, FORMAT_MAX])('at cluster version %i', (version) => {
+  beforeEach(() => void (format = version));
+
+  test('a change that overtakes the reply to a read is invalidated after that reply', async () => {
+    beforeResponse = () => other.exchange(['SET k 1', '+OK']).then(replicate);
+    client.request('CLIENT TRACKING ON', 'GET k');
+    await client.expect('+OK', '_', invalidate('k'));
+  });
+
+  test("INFO includes the client's own write", async () => {
+    client.request('SET k 1', 'INFO', 'PING');
+    expect(await client.through('+PONG\r\n')).toContain('db0:keys=1');
+  });
+
+  test('a blocked client does not see a state from before its consumer group', async () => {
+    await client.exchange(['XADD s 1-1 f v', bulk('1-1')], ['XGROUP CREATE s g $', '+OK']);
+    client.request('XREADGROUP GROUP g c BLOCK 0 STREAMS s >');
+    await until(() => follower.blocked.bytes > 0);
+    expect(unapplied).toEqual([]);
+  });
+});
+
+test.each([
+  ['PING', '+PONG'],
+  ['GET k', '_'],
+  ['UNSUBSCRIBE', push('unsubscribe', ':0')],
+  ['RESET', '+RESET'],
+])('%s does not overtake an acknowledged message', async (request, reply) => {
+  await client.exchange(['SUBSCRIBE c', push('subscribe', ':1')]);
+  other.request('PUBLISH c m');
+  await other.through('\r\n');
+  client.request(request);
+  await client.expect(push('message', bulk('m')), reply);
+});
+
+test('a permission applies as soon as it is acknowledged', async () => {
+  await other.exchange(['ACL SETUSER u on nopass', '+OK']);
+  await client.exchange(['AUTH u any', '+OK']);
+  await other.exchange(['ACL SETUSER u +ping', '+OK']);
+  await client.exchange(['PING', '+PONG']);
+});
+
+test('plain requests do not wait for the follower, and a commit notice replaces the round', async () => {
+  const notice = vi.spyOn(follower, 'onCommitNotice').mockImplementation(replicate);
+  await client.exchange(['SET k 1', '+OK'], ['GET k', bulk('1')], ['PING', '+PONG']);
+  expect(notice).not.toHaveBeenCalled();
+  await client.exchange(['CLIENT GETNAME', '_']);
+  expect([unapplied, follower.taken]).toEqual([[], []]);
+});
+
+test('a follower without a leader answers from its own state', async () => {
+  await client.exchange(['SUBSCRIBE c', push('subscribe', ':1')]);
+  Object.assign(follower, { leader: null, holding: true });
+  await client.exchange(['PING', '+PONG'], ['UNSUBSCRIBE', push('unsubscribe', ':0')], ['RESET', '+RESET']);
+});

@@ -1,0 +1,168 @@
+/**
+ * Nothing that a node tells a connection is older than a reply that it has already given it.
+ *
+ * A follower relays the leader's replies, but pushes, wake-ups and the replies of local commands come from
+ * its own store, which may be behind. So each response carries the leader's applied index, and the node
+ * applies that index before its store speaks to the connection again:
+ *
+ * | what the store provides | what waits |
+ * |---|---|
+ * | pushes | each forwarded reply; `pubsub/push-queue.ts` then merges the two by position |
+ * | the end of a blocking command | the outcome `blocked` |
+ * | the reply of a local command | that command |
+ *
+ * The index is also a commit notice, so a node that has the entries applies them at once. Otherwise, and if
+ * an older leader sends no index, the node waits for a ReadIndex round. Such a round also covers the writes
+ * that were acknowledged to other clients. If it fails, the node continues with the state that it has.
+ */
+import { atCallbackEnd } from '../../transport/callback-end.ts';
+import type { LocalCommand } from '../commands/context.ts';
+import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
+import { submitNoop } from '../engine/read-round.ts';
+import type { CommitNotice, ForwardingObserver, ReplyPosition } from '../engine/reply-position.ts';
+import type { Request } from '../engine/request.ts';
+import type { PipelinedConnection } from './pipeline.ts';
+
+/**
+ * What the store must include, from weakest to strongest:
+ * - `ownReplies`: everything that the connection's replies have shown.
+ * - `acknowledged`: also the writes that were acknowledged on any node before the request arrived.
+ * - `acknowledgedAfterElection`: the same, even if that means waiting for a leader.
+ */
+const LEVELS = ['ownReplies', 'acknowledged', 'acknowledgedAfterElection'] as const;
+export type Level = (typeof LEVELS)[number];
+
+export function levelOf(command: LocalCommand, args: readonly string[]): Level {
+  if (command.consistency === 'node' || command.isNodeOnly?.(args) === true) return 'ownReplies';
+  return command.awaitsLeader === true ? 'acknowledgedAfterElection' : 'acknowledged';
+}
+
+export function strongestOf(levels: readonly Level[]): Level {
+  return LEVELS.findLast((level) => levels.includes(level)) ?? 'ownReplies';
+}
+
+export class Consistency implements ForwardingObserver<Request> {
+  readonly #connection: PipelinedConnection;
+  /** The state of the latest forwarded reply; null once a round has covered it. */
+  #shown: CommitNotice | 'unknown' | null = null;
+  /** The state of a ReadIndex round that began after the connection's last input. */
+  #round: 'none' | 'begun' | 'confirmed' | 'failed' = 'none';
+  /** The number of requests in RPCs, and whether pushes are held for them. */
+  #forwarded = 0;
+  #holdsPushes = false;
+
+  constructor(connection: PipelinedConnection) {
+    this.#connection = connection;
+  }
+
+  get receivesPushes(): boolean {
+    const connection = this.#connection;
+    const { tracker, subscriptionCount, port } = connection;
+    return tracker !== null || subscriptionCount > 0 || port.tracking.redirectsTo(connection);
+  }
+
+  /** Applies the entries that the replies have shown, as far as possible. Returns whether all are applied. */
+  #applyShown(): boolean {
+    const shown = this.#shown;
+    if (shown === null || shown === 'unknown') return shown === null;
+    const { engine } = this.#connection.port;
+    if (engine.store.appliedIndex < shown.index) engine.onCommitNotice(shown);
+    return engine.store.appliedIndex >= shown.index;
+  }
+
+  // --- Requests that this node answers ---------------------------------------------------------------------
+
+  /** Call when bytes arrive. Earlier rounds may have missed a write that the client knows of. */
+  onInput(): void {
+    this.#round = 'none';
+  }
+
+  /** Whether this node is a follower to which a round could bring writes that the client knows of. */
+  get mayBeBehind(): boolean {
+    return !this.#connection.port.engine.leading && this.#round !== 'confirmed' && this.#roundMaySucceed;
+  }
+
+  get #roundMaySucceed(): boolean {
+    const { engine } = this.#connection.port;
+    return this.#round !== 'failed' && engine.caughtUp && engine.leaderAddress() !== null;
+  }
+
+  /** Calls `run` when all earlier requests have their replies, and the store has reached the level. */
+  whenReached(level: Level, run: () => void): void {
+    const { pipeline, port } = this.#connection;
+    pipeline.whenIdle(() => {
+      const awaitsLeader = level === 'acknowledgedAfterElection';
+      // Another shard may have written to this one for the connection, which no index reports.
+      const isConfirmed = this.#round === 'confirmed' && pipeline.route !== 'shard';
+      const isReached = (level === 'ownReplies' || isConfirmed) && this.#applyShown();
+      if (isReached || !(awaitsLeader || this.#roundMaySucceed)) return run();
+      pipeline.expectReply(run);
+      this.#awaitRound(awaitsLeader ? port.monotonic() + LEADER_WAIT_MS : -Infinity);
+    });
+  }
+
+  #awaitRound(retriesUntil: number): void {
+    const connection = this.#connection;
+    const { port } = connection;
+    this.#round = 'begun';
+    submitNoop(port.engine, 'read', (isConfirmed) => {
+      if (this.#round === 'begun') this.#round = isConfirmed ? 'confirmed' : 'failed';
+      if (isConfirmed) this.#shown = null;
+      if (isConfirmed || connection.closed || connection.closing || port.monotonic() >= retriesUntil)
+        connection.endPending();
+      else setTimeout(() => this.#awaitRound(retriesUntil), LEADER_CHECK_MS).unref();
+    });
+  }
+
+  // --- Forwarded requests: see `ForwardingObserver` --------------------------------------------------------
+
+  onForwarded(request: Request): void {
+    this.#forwarded++;
+    if (!this.receivesPushes) return;
+    const { pushes, tracker } = this.#connection;
+    this.#holdsPushes = true;
+    pushes.hold();
+    tracker?.onForwarded(request, pushes);
+  }
+
+  onResponse(notice: CommitNotice | null, blocks: boolean): boolean {
+    const shown = this.#shown;
+    // With several shards, a connection may have requests in several RPCs.
+    if (notice === null || shown === null || shown === 'unknown' || notice.index > shown.index)
+      this.#shown = notice ?? 'unknown';
+    return (this.#holdsPushes || blocks) && !this.#applyShown();
+  }
+
+  whenApplied(deliver: () => void): void {
+    const { port, tracker } = this.#connection;
+    submitNoop(port.engine, 'read', (isConfirmed) =>
+      atCallbackEnd(() => {
+        // This node can't tell which copies are older than the replies.
+        if (!isConfirmed && tracker !== null && !this.#applyShown()) port.tracking.invalidateAllKeys(tracker);
+        deliver();
+      }),
+    );
+  }
+
+  beforeReply(position: ReplyPosition | undefined): void {
+    if (position !== undefined)
+      this.#connection.pushes.release(position.entryBoundaries, position.writeNumber);
+  }
+
+  afterReply(request: Request, position: ReplyPosition | undefined): void {
+    const { pushes, tracker } = this.#connection;
+    tracker?.forwarded?.onReply(request, position);
+    if (position !== undefined)
+      pushes.release(position.entryBoundaries, position.writeNumber + position.writes);
+  }
+
+  onSettled(count: number): void {
+    this.#forwarded -= count;
+    if (this.#forwarded > 0 || !this.#holdsPushes) return;
+    const connection = this.#connection;
+    this.#holdsPushes = false;
+    connection.pushes.releaseAll();
+    if (connection.tracker !== null) connection.port.tracking.endForwarding(connection.tracker);
+    connection.port.touch(connection);
+  }
+}
