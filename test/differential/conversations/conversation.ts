@@ -43,8 +43,10 @@ export interface Conversation {
 export interface Layout {
   readonly hasFollowers: boolean;
   readonly isSharded: boolean;
-  /** The topics that belong to another shard than that of some connection. */
-  readonly remoteTopics: readonly Topic[];
+  /** Whether a connection is at a node of another shard than that of the keys. */
+  readonly isRemote: (connection: string) => boolean;
+  /** Whether all connections and keys are in the first shard, through which PUBLISH goes. */
+  readonly isWithinMain: boolean;
 }
 
 /** Whether a request blocks without a timeout if it finds no data. */

@@ -6,7 +6,6 @@ import { Sharded } from '../../support/nodes/sharded.ts';
 import { Source } from '../group.ts';
 import { Server } from './connections.ts';
 import type { Layout } from './conversation.ts';
-import { TOPICS } from './generate.ts';
 
 export const PLACEMENTS = ['leader', 'follower', 'across', 'shards'] as const;
 export type Placement = (typeof PLACEMENTS)[number];
@@ -82,12 +81,14 @@ export class Deployment implements AsyncDisposable {
       shards: spansShards ? this.servers : own,
     }[placement];
     const servers = new Map(Array.from('abcdexy', (name) => [name, source.pick(candidates)]));
+    const serverOf = (connection: string): Server => servers.get(connection.toLowerCase())!;
     return {
       tag: TAGS[shard]!,
-      serverOf: (connection) => servers.get(connection.toLowerCase())!,
+      serverOf,
       hasFollowers: placement !== 'leader',
       isSharded: placement === 'shards',
-      remoteTopics: TOPICS.filter((topic) => spansShards || (topic === 'channels' && shard > 0)),
+      isRemote: (connection) => !own.includes(serverOf(connection)),
+      isWithinMain: shard === 0 && !spansShards,
     };
   }
 

@@ -10,7 +10,7 @@ const TURNS = 24;
 const EXCLUSIVE_TURNS = 4;
 const CHOICE = /\(([^()]*\|[^()]*)\)/;
 
-export const TOPICS = Object.keys(ROLES) as readonly Topic[];
+const TOPICS = Object.keys(ROLES) as readonly Topic[];
 
 export function generate(seed: number): Conversation {
   return new Generator(seed).conversation();

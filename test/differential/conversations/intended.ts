@@ -2,7 +2,7 @@
  * The differences that conversations may show. Each is a row of the table in docs/reference/consistency.md,
  * which a test checks.
  */
-import type { Layout, Send } from './conversation.ts';
+import { type Layout, mayBlock, type Send, type Step } from './conversation.ts';
 import type { Frame } from './record.ts';
 
 interface Intended {
@@ -12,6 +12,8 @@ interface Intended {
   readonly omits?: (send: Send, layout: Layout, blocked: readonly Send[]) => boolean;
   /** Whether all connections await what a request causes before the conversation continues. */
   readonly arrivesLate?: (send: Send, layout: Layout, blocked: readonly Send[]) => boolean;
+  /** Returns a request that another connection sends to the same node after a step, to await its effects. */
+  readonly barrier?: (step: Step, layout: Layout) => string | null;
   /** Removes the part of a reply that may differ. */
   readonly mask?: (reply: string, send: Send, layout: Layout) => string;
 }
@@ -21,6 +23,34 @@ export const INTENDED: readonly Intended[] = [
     where: 'a blocked `XREAD`',
     arrivesLate: ({ request }, _layout, blocked) =>
       request.startsWith('XADD ') && blocked.some((other) => other.request.startsWith('XREAD ')),
+  },
+  {
+    where: 'a closed connection',
+    barrier: (step, { hasFollowers }) =>
+      hasFollowers &&
+      (step.kind === 'close' || (step.kind === 'send' && /^(?:QUIT|CLIENT KILL)/.test(step.request)))
+        ? 'SUBSCRIBE %barrier; UNSUBSCRIBE %barrier; DEL %barrier'
+        : null,
+  },
+  {
+    where: 'keyspace notifications and `INFO keyspace` with several shards',
+    omits: ({ connection, request }, { isRemote }) => isRemote(connection) && request.includes('keyspace'),
+  },
+  {
+    where: 'messages from another shard',
+    arrivesLate: ({ request }, { isWithinMain }) => !isWithinMain && /PUBLISH |%observed/.test(request),
+  },
+  {
+    where: 'a client that blocks on a key of another shard',
+    omits: (send, { isRemote }, blocked) =>
+      blocked.some(
+        (other) =>
+          other.topic === send.topic &&
+          (mayBlock(send.request)
+            ? isRemote(send.connection) || isRemote(other.connection)
+            : isRemote(other.connection) && /^LPUSH.*;/.test(send.request)),
+      ),
+    arrivesLate: (_send, { isRemote }, blocked) => blocked.some(({ connection }) => isRemote(connection)),
   },
   {
     where: '`CLIENT TRACKING` with several shards',
@@ -44,6 +74,10 @@ export class Allowances {
 
   arrivesLate(send: Send, blocked: readonly Send[]): boolean {
     return this.#rules.some((rule) => rule.arrivesLate?.(send, this.#layout, blocked));
+  }
+
+  barriersAfter(step: Step): string[] {
+    return this.#rules.flatMap((rule) => rule.barrier?.(step, this.#layout) ?? []);
   }
 
   matches({ text, replyTo }: Frame, actual: string): boolean {

@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util';
 import { MAIN } from '../../support/build.ts';
 import { numberOption } from '../../support/number-option.ts';
 import { until } from '../../support/wait.ts';
-import { RedisServer } from '../redis-server.ts';
+import { RedisServer, serverVersion } from '../redis-server.ts';
 import { shrink } from '../shrink.ts';
 import { Server } from './connections.ts';
 import type { Conversation } from './conversation.ts';
@@ -18,6 +18,7 @@ import { Deployment, type Placed, type Placement, PLACEMENTS } from './deploymen
 import { generate } from './generate.ts';
 import { Allowances, INTENDED } from './intended.ts';
 import { record } from './record.ts';
+import { forRedis7 } from './redis-7.ts';
 import { type Difference, replay, symptomOf } from './replay.ts';
 
 /** No further attempt to shrink a conversation starts after this time. */
@@ -58,6 +59,7 @@ const placements = values.placement.split(',').map((name) => {
   if (placement === undefined) throw new Error(`no placement ${name}; there are ${PLACEMENTS.join(', ')}`);
   return placement;
 });
+const isRedis7 = serverVersion(values.server).includes(' v=7.0.');
 const rules = values.strict ? [] : INTENDED;
 
 // Redis notices timeouts of blocked clients `hz` times a second.
@@ -74,6 +76,7 @@ async function reset({ servers }: Deployment): Promise<void> {
   );
   const isReset = async (server: Server): Promise<boolean> =>
     (await server.call('PUBSUB NUMPAT')) === ':0' &&
+    (await server.call('CONFIG GET maxmemory-samples')).includes('"5"') &&
     (await server.call('CONFIG GET notify-keyspace-events')).includes('K');
   await Promise.all(
     [redis, ...servers].map((server) => until(`${server.name} to be reset`, () => isReset(server))),
@@ -152,7 +155,7 @@ async function compare(deployment: Deployment, placement: Placement): Promise<vo
   await reset(deployment);
   const trials = seeds.map((seed) => ({
     seed,
-    conversation: generate(seed),
+    conversation: isRedis7 ? forRedis7(generate(seed)) : generate(seed),
     placed: deployment.place(placement, seed),
   }));
   await runAll(trials, async (trial) => {

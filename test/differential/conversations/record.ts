@@ -105,6 +105,8 @@ class Recorder implements Disposable {
           : transcript.length,
       isBlocked: this.#pending.has(name),
     });
+    for (const request of this.#allowances.barriersAfter(step))
+      await this.#take({ kind: 'send', connection: name.toUpperCase(), request, topic: null }, at);
     if (step.kind === 'send' && this.#allowances.arrivesLate(step, blocked))
       for (const connection of this.#transcripts.keys()) await this.#take({ kind: 'await', connection }, at);
   }

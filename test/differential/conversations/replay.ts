@@ -5,7 +5,7 @@
  * for their pushes or for the clients that they unblock, because those are the races under test.
  */
 import { Connections, HangError, poll, pushKind, type Target } from './connections.ts';
-import type { Conversation, Step, Topic } from './conversation.ts';
+import { type Conversation, mayBlock, type Step, type Topic } from './conversation.ts';
 import type { Allowances } from './intended.ts';
 import type { Frame, RecordedStep, Recording } from './record.ts';
 
@@ -23,10 +23,13 @@ export interface Difference {
 
 /** Returns a title that differences with the same cause are likely to share. */
 export function symptomOf({ expected, actual }: Difference): string {
-  const command = /^[A-Z_.]+(?: [A-Z-]+\b)?/.exec(expected?.replyTo?.request ?? '')?.[0];
-  const wanted =
-    command === undefined ? (pushKind(expected?.text ?? '') ?? 'nothing') : `the reply to ${command}`;
-  return `expected ${wanted}, got ${pushKind(actual) ?? /^-\w+|^\(.*/.exec(actual)?.[0] ?? 'another reply'}`;
+  const kindOf = (frame: string): string => pushKind(frame) ?? /^-\w+|^\(.*/.exec(frame)?.[0] ?? 'a reply';
+  const request = expected?.replyTo ?? null;
+  if (pushKind(actual) !== null) return `unexpected ${kindOf(actual)}`;
+  if (request === null)
+    return expected === null ? `${kindOf(actual)} after the end` : `missing ${kindOf(expected.text)}`;
+  const subject = request.topic ?? /^[A-Z.]+(?: [A-Z-]+\b)?/.exec(request.request)?.[0];
+  return `${subject}: ${kindOf(actual)} differs${mayBlock(request.request) ? ' for a blocking command' : ''}`;
 }
 
 export async function replay(
