@@ -52,7 +52,7 @@ class Generator {
     const topic = connection === 'a' || source.chance(0.2) ? source.pick(topics) : usual;
     const { writer, receiver, entry, scenes } = ROLES[topic];
     if (connection !== 'a' && source.chance(0.08)) this.#leave(connection);
-    else if (connection !== 'a' && scenes !== undefined && source.chance(0.2)) {
+    else if (connection !== 'a' && scenes !== undefined && source.chance(0.4)) {
       const scene = source.pick(scenes);
       for (const request of scene) {
         const sender = request === scene.at(-1) ? connection : source.pick(['a', connection]);
@@ -86,7 +86,7 @@ class Generator {
     let request = template;
     while (CHOICE.test(request))
       request = request.replace(CHOICE, (_, choices: string) => this.#source.pick(choices.split('|')));
-    request = request.replaceAll('^', () => String(++this.#counter));
+    request = request.replaceAll('^', () => String(++this.#counter)).replaceAll('~', String(this.#counter));
     if (request.startsWith('!'))
       this.#steps.push({ kind: 'send', connection, topic: null, request: request.slice(1) });
     else this.#steps.push({ kind: 'send', connection, topic, request });

@@ -20,6 +20,10 @@ interface Intended {
 
 export const INTENDED: readonly Intended[] = [
   {
+    where: 'commands that describe a server or name a client',
+    mask: (reply, { view }) => view?.(reply) ?? reply,
+  },
+  {
     where: 'a blocked `XREAD`',
     arrivesLate: ({ request }, _layout, blocked) =>
       request.startsWith('XADD ') && blocked.some((other) => other.request.startsWith('XREAD ')),
@@ -88,7 +92,7 @@ export class Allowances {
     const view = (reply: string): string =>
       this.#rules.reduce(
         (rest, rule) => rule.mask?.(rest, replyTo, this.#layout) ?? rest,
-        replyTo.view?.(reply) ?? reply,
+        reply,
       );
     return view(text) === view(actual);
   }

@@ -45,8 +45,8 @@ const { values } = parseArgs({
     dist: { type: 'string' },
     lag: { type: 'string', default: '25' },
     concurrency: { type: 'string', default: '32' },
-    differences: { type: 'string', default: '10' },
-    strict: { type: 'boolean', default: false },
+    differences: { type: 'string', default: '30' },
+    forbid: { type: 'string', multiple: true, default: [] },
   },
 });
 const firstSeed = numberOption('seed', values.seed);
@@ -60,7 +60,7 @@ const placements = values.placement.split(',').map((name) => {
   return placement;
 });
 const isRedis7 = serverVersion(values.server).includes(' v=7.0.');
-const rules = values.strict ? [] : INTENDED;
+const rules = INTENDED.filter(({ where }) => !values.forbid.some((text) => where.includes(text)));
 
 // Redis notices timeouts of blocked clients `hz` times a second.
 await using redisProcess = await RedisServer.start(['--databases', '16', '--hz', '500'], null, values.server);

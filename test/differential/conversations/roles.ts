@@ -1,6 +1,6 @@
 /**
  * The requests of each role, by topic. `(a|b)` is a random choice, and `^` a number that grows with each use,
- * so that no two elements or messages are equal. A request that starts with `!` overlaps with no other.
+ * so that no two elements or messages are equal. `~` repeats the last number. A request that starts with `!` overlaps with no other.
  */
 import type { Topic } from './conversation.ts';
 
@@ -16,7 +16,7 @@ interface Roles {
 
 const LIST = '%list(1|1|1|2)';
 const KEY = '%key(1|1|2)';
-const READ_GROUP = 'XREADGROUP GROUP group(1|1|2) consumer(1|2) COUNT 1 BLOCK 0 STREAMS %stream >';
+const CONSUMER = 'consumer(1|2) COUNT 1 BLOCK 0 STREAMS %stream >';
 
 export const ROLES: Readonly<Record<Topic, Roles>> = {
   lists: {
@@ -50,8 +50,8 @@ export const ROLES: Readonly<Record<Topic, Roles>> = {
       'XPENDING %stream group1',
       '(XGROUP DESTROY %stream group1|XLEN %stream|DEL %stream)',
     ],
-    receiver: [READ_GROUP, 'XREAD (COUNT 1 |)BLOCK 0 STREAMS %stream $'],
-    scenes: [['XADD %stream ^-1 field value', 'XGROUP CREATE %stream group(1|1|2) ($|$|0)', READ_GROUP]],
+    receiver: [`XREADGROUP GROUP group(1|1|2) ${CONSUMER}`, 'XREAD (COUNT 1 |)BLOCK 0 STREAMS %stream $'],
+    scenes: [['XGROUP CREATE %stream group1 $ MKSTREAM', `XREADGROUP GROUP group1 ${CONSUMER}`], ['XADD %stream ^-1 field value', 'XGROUP CREATE %stream group^ ($|$|0)', `XREADGROUP GROUP group~ ${CONSUMER}`]],
   },
   // No channel matches two patterns, because Redis delivers to patterns in the order of a hash table.
   channels: {
