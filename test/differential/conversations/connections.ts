@@ -3,8 +3,6 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { elements, encode, replyEnd, RespClient } from '../../support/resp-client.ts';
 
-/** Only detects a hang. */
-const HANG_TIMEOUT_MS = 20_000;
 const POLL_MS = 2;
 
 /** The last frame of a connection that the server has closed. */
@@ -100,6 +98,8 @@ export class Connection {
 /** What distinguishes the runs of one conversation. */
 export interface Target {
   readonly prefix: string;
+  /** Only detects a hang. */
+  readonly timeoutMs: number;
   readonly serverOf: (connection: string) => Server;
 }
 
@@ -138,29 +138,33 @@ export class Connections implements Disposable {
 
   async close(name: string): Promise<void> {
     this.get(name).close();
-    await poll(async () => (await this.get(name).state()) === 'gone');
+    await this.poll(async () => (await this.get(name).state()) === 'gone');
   }
 
   /** Waits for a condition that depends only on the received frames. */
   async until(condition: () => boolean): Promise<void> {
     if (condition()) return;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const timer = setTimeout(() => reject(new HangError()), HANG_TIMEOUT_MS);
+    const timer = setTimeout(() => reject(new HangError()), this.#target.timeoutMs);
     this.#onChange = () => {
       if (condition()) resolve();
     };
     await promise.finally(() => clearTimeout(timer));
   }
 
+  /** Polls often enough to continue a conversation before the lagging follower has caught up. */
+  async poll(condition: () => Promise<boolean>): Promise<void> {
+    for (
+      const deadline = performance.now() + this.#target.timeoutMs;
+      !(await condition());
+      await sleep(POLL_MS)
+    )
+      if (performance.now() > deadline) throw new HangError();
+  }
+
   [Symbol.dispose](): void {
     for (const connection of this.#all.values()) connection.close();
   }
-}
-
-/** Polls often enough to continue a conversation before the lagging follower has caught up. */
-export async function poll(condition: () => Promise<boolean>): Promise<void> {
-  for (const deadline = performance.now() + HANG_TIMEOUT_MS; !(await condition()); await sleep(POLL_MS))
-    if (performance.now() > deadline) throw new HangError();
 }
 
 /** Returns the kind of a message or an invalidation in either protocol, and `null` for a reply. */

@@ -24,6 +24,13 @@ export const INTENDED: readonly Intended[] = [
     mask: (reply, { view }) => view?.(reply) ?? reply,
   },
   {
+    where: '`READONLY`, `READWRITE` and `CLUSTER HELP`',
+    mask: (reply, { request }) =>
+      /^(?:READONLY|READWRITE|CLUSTER HELP)$/.test(request) && /^[+*]|cluster support disabled/.test(reply)
+        ? ''
+        : reply,
+  },
+  {
     where: 'a blocked `XREAD`',
     arrivesLate: ({ request }, _layout, blocked) =>
       request.startsWith('XADD ') && blocked.some((other) => other.request.startsWith('XREAD ')),
@@ -90,10 +97,7 @@ export class Allowances {
     // Redis is no reference for a command that it lacks.
     if (/^-ERR unknown (?:sub)?command/.test(text)) return true;
     const view = (reply: string): string =>
-      this.#rules.reduce(
-        (rest, rule) => rule.mask?.(rest, replyTo, this.#layout) ?? rest,
-        reply,
-      );
+      this.#rules.reduce((rest, rule) => rule.mask?.(rest, replyTo, this.#layout) ?? rest, reply);
     return view(text) === view(actual);
   }
 }

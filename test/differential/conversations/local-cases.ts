@@ -108,6 +108,7 @@ const SCRIPTED: Readonly<Record<string, LocalCase>> = {
   'client|list': caseOf('X: SUBSCRIBE %local', ['CLIENT LIST ID #X', clientState]),
   'client|kill': caseOf('BLPOP %local 0', 'X: CLIENT KILL ID #x', 'y: RPUSH %local job', 'y: LLEN %local'),
   'client|unblock': caseOf('BLPOP %local 0', 'X: CLIENT UNBLOCK #x', 'y: RPUSH %local job', 'LLEN %local'),
+  'client|pause': exclusive('CLIENT PAUSE 10 WRITE', 'X: SET %local 1', 'GET %local'),
   'client|reply': caseOf('CLIENT REPLY OFF; INCR %local; CLIENT REPLY ON', 'y: GET %local'),
   'client|tracking': exclusive(
     'X: SUBSCRIBE __redis__:invalidate',
@@ -131,7 +132,7 @@ const SCRIPTED: Readonly<Record<string, LocalCase>> = {
 };
 
 /** Requests that need no preparation, and get the same reply. */
-const SAME_REPLY = `ASKING, READONLY, READWRITE, CLIENT GETREDIR, CLIENT SETINFO LIB-NAME name, CLIENT PAUSE 0 WRITE,
+const SAME_REPLY = `ASKING, READONLY, READWRITE, CLIENT GETREDIR, CLIENT SETINFO LIB-NAME name,
   CLIENT UNPAUSE, CLIENT CAPA other, CLIENT NO-EVICT ON, CLIENT NO-TOUCH ON, COMMAND GETKEYS GET key,
   COMMAND GETKEYSANDFLAGS GET key, COMMAND LIST FILTERBY PATTERN getdel, CONFIG RESETSTAT, LATENCY HISTORY none,
   LATENCY RESET none, LATENCY GRAPH none, MEMORY PURGE, SLOWLOG RESET, REPLCONF CAPA eof, ACL LOG RESET`;

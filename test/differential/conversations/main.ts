@@ -43,6 +43,7 @@ const { values } = parseArgs({
     placement: { type: 'string', default: PLACEMENTS.join() },
     server: { type: 'string', default: 'redis-server' },
     dist: { type: 'string' },
+    timeout: { type: 'string', default: '20' },
     lag: { type: 'string', default: '25' },
     concurrency: { type: 'string', default: '32' },
     differences: { type: 'string', default: '30' },
@@ -51,6 +52,7 @@ const { values } = parseArgs({
 });
 const firstSeed = numberOption('seed', values.seed);
 const seeds = Array.from({ length: numberOption('seeds', values.seeds) }, (_, at) => firstSeed + at);
+const timeoutMs = 1000 * numberOption('timeout', values.timeout);
 const lagMs = numberOption('lag', values.lag);
 const concurrency = numberOption('concurrency', values.concurrency);
 const shownMax = numberOption('differences', values.differences);
@@ -91,9 +93,9 @@ async function findDifference(
   if (conversation.isExclusive) await reset(deployment);
   const prefix = `${placed.tag}${++runs}:`;
   const allowances = new Allowances(rules, placed);
-  const recording = await record(conversation, { prefix, serverOf: () => redis }, allowances);
+  const recording = await record(conversation, { prefix, timeoutMs, serverOf: () => redis }, allowances);
   for (const transcript of recording.transcripts.values()) frames += transcript.length;
-  return replay(conversation, recording, { prefix, serverOf: placed.serverOf }, allowances);
+  return replay(conversation, recording, { prefix, timeoutMs, serverOf: placed.serverOf }, allowances);
 }
 
 /** Runs the trials concurrently, and then the exclusive ones in turn. */

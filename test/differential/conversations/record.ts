@@ -5,7 +5,7 @@
  * one. Any subset of a conversation's steps is therefore a valid conversation, which shrinking relies on.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { CLOSED, Connections, poll, pushKind, type Target } from './connections.ts';
+import { CLOSED, Connections, pushKind, type Target } from './connections.ts';
 import { type Conversation, mayBlock, type Send, type Step } from './conversation.ts';
 import type { Allowances } from './intended.ts';
 
@@ -122,7 +122,9 @@ class Recorder implements Disposable {
   #complete({ connection, request }: Send): Promise<void> {
     const isDone = (): boolean => !this.#pending.has(connection);
     if (!mayBlock(request)) return this.#connections.until(isDone);
-    return poll(async () => (await this.#connections.get(connection).state()) === 'blocked' || isDone());
+    return this.#connections.poll(
+      async () => (await this.#connections.get(connection).state()) === 'blocked' || isDone(),
+    );
   }
 
   /** Redis has written all earlier output by the time it replies to another request. */

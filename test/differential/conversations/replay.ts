@@ -4,7 +4,7 @@
  * A request waits only for the earlier requests whose order could show in some transcript. It does not wait
  * for their pushes or for the clients that they unblock, because those are the races under test.
  */
-import { Connections, HangError, poll, pushKind, type Target } from './connections.ts';
+import { Connections, HangError, pushKind, type Target } from './connections.ts';
 import { type Conversation, mayBlock, type Step, type Topic } from './conversation.ts';
 import type { Allowances } from './intended.ts';
 import type { Frame, RecordedStep, Recording } from './record.ts';
@@ -100,7 +100,7 @@ class Player implements Disposable {
     try {
       await this.#connections.until(() => this.#difference !== null || received.length >= frames);
       if (isBlocked)
-        await poll(
+        await this.#connections.poll(
           async () => this.#difference !== null || (await this.#connections.get(name).state()) === 'blocked',
         );
     } catch (error) {

@@ -1,6 +1,7 @@
 /**
  * The requests of each role, by topic. `(a|b)` is a random choice, and `^` a number that grows with each use,
- * so that no two elements or messages are equal. `~` repeats the last number. A request that starts with `!` overlaps with no other.
+ * so that no two elements or messages are equal. `~` repeats the last number. A request that starts with `!`
+ * overlaps with no other.
  */
 import type { Topic } from './conversation.ts';
 
@@ -51,7 +52,14 @@ export const ROLES: Readonly<Record<Topic, Roles>> = {
       '(XGROUP DESTROY %stream group1|XLEN %stream|DEL %stream)',
     ],
     receiver: [`XREADGROUP GROUP group(1|1|2) ${CONSUMER}`, 'XREAD (COUNT 1 |)BLOCK 0 STREAMS %stream $'],
-    scenes: [['XGROUP CREATE %stream group1 $ MKSTREAM', `XREADGROUP GROUP group1 ${CONSUMER}`], ['XADD %stream ^-1 field value', 'XGROUP CREATE %stream group^ ($|$|0)', `XREADGROUP GROUP group~ ${CONSUMER}`]],
+    scenes: [
+      ['XGROUP CREATE %stream group1 $ MKSTREAM', `XREADGROUP GROUP group1 ${CONSUMER}`],
+      [
+        'XADD %stream ^-1 field value',
+        'XGROUP CREATE %stream group^ ($|$|0)',
+        `XREADGROUP GROUP group~ ${CONSUMER}`,
+      ],
+    ],
   },
   // No channel matches two patterns, because Redis delivers to patterns in the order of a hash table.
   channels: {

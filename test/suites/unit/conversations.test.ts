@@ -9,7 +9,9 @@ test('consecutive seeds send every local command', () => {
   const commands = LOCAL_ROWS.flatMap((_, seed) => generate(seed).steps).flatMap((step) =>
     step.kind === 'send' ? step.request.toLowerCase().split('; ') : [],
   );
-  const sent = new Set(commands.flatMap((command) => [1, 2].map((words) => command.split(' ', words).join('|'))));
+  const sent = new Set(
+    commands.flatMap((command) => [1, 2].map((words) => command.split(' ', words).join('|'))),
+  );
   const names = LOCAL_ROWS.map(({ name }) => name);
   expect(names.filter((name) => !LOCAL_CASES.has(name) || !sent.has(name))).toEqual([]);
 });
@@ -20,7 +22,14 @@ test('the case of a command that follows acknowledged writes involves another cl
       consistency === 'cluster' && !LOCAL_CASES.get(name)?.steps.some(({ connection }) => connection === 'y'),
   );
   // The writes show only in the files, statistics or timestamps of these, which differ from Redis's anyway.
-  expect(alone.map(({ name }) => name).sort()).toEqual(['bgrewriteaof', 'bgsave', 'hotkeys|get', 'monitor', 'save', 'sync']);
+  expect(alone.map(({ name }) => name).sort()).toEqual([
+    'bgrewriteaof',
+    'bgsave',
+    'hotkeys|get',
+    'monitor',
+    'save',
+    'sync',
+  ]);
 });
 
 test('conversations may differ from Redis exactly where the manual says', () => {
