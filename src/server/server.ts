@@ -49,6 +49,7 @@ import { addCommandEndpoint } from './http/command-endpoint.ts';
 import { resetDefault } from './cluster/default-user.ts';
 import { Driver, ELECTION_HEARTBEATS } from './engine/driver.ts';
 import { forwardedBytesMax, runForwarded } from './routing/leader.ts';
+import { ReplyStreams } from './routing/reply-streams.ts';
 import { DeadlineChecker, Deadlines, type SendRpc, TRANSIT_MS_MAX } from './routing/deadlines.ts';
 import { Forwarder } from './routing/follower.ts';
 import { ownShard } from './routing/target.ts';
@@ -192,6 +193,11 @@ class Server {
   readonly #heap = new HeapCapacity();
   #idleCollector: NodeJS.Timeout | undefined;
   readonly #clientMemory = new ClientMemory(this.#heap.forClients);
+  readonly #replyStreams = new ReplyStreams({
+    clock: systemClock,
+    memory: this.#clientMemory,
+    warn: (message) => this.#logger.warn(message),
+  });
   #stage: Stage = { name: 'starting' };
   #httpAddress: HostPort;
   #clientAddress: ClientAddress;
@@ -317,6 +323,7 @@ class Server {
       router,
       users: this.#users,
       memory: this.#clientMemory,
+      replyStreams: this.#replyStreams,
       clusterId: wal.identity.clusterId,
       settings: () => driver.view.memberSettings(),
       clock: systemClock,
@@ -381,6 +388,7 @@ class Server {
       () => this.#port?.close(),
       () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.transactions.drain(),
+      () => this.#replyStreams.drain(),
       () => this.#shards?.stop(),
       () => this.#sender?.close(),
       () => this.#forwarder?.stop(),
@@ -513,7 +521,15 @@ class Server {
     const deadlines = new DeadlineChecker(systemClock);
     transport.serve(this.#http, FORWARD_RPC, forwardedBytesMax(maxRequestBytes), async (rpc, isAbandoned) =>
       deadlines.respond(this.#memberDriver(), rpc, (requests, withdrawable) =>
-        runForwarded(this.#memberDriver(), requests, this.#users, undefined, isAbandoned, withdrawable),
+        runForwarded(
+          this.#memberDriver(),
+          requests,
+          this.#users,
+          undefined,
+          isAbandoned,
+          withdrawable,
+          this.#replyStreams,
+        ),
       ),
     );
     const target = (): CommandTarget | null => this.#commandTarget();

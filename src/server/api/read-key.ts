@@ -7,7 +7,7 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import { callOf } from '../../store/table.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
 import { forkOf, isString, type PlainString, plainOf, typeOf } from '../../store/types/value.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { addressOf, type Caller, checkPermissions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import { JsonReply } from '../json-reply.ts';
@@ -220,11 +220,11 @@ export function keyForShard(
   if (!facts.isString)
     return facts.size > COLLECTION_BYTES_MAX ? { facts, bytes: NO_BYTES } : within(facts.size, found.json);
   const [start, end] = partOf(given, facts) ?? [0, facts.size];
-  if (end - start <= FORWARDED_REPLY_BYTES_MAX) return within(end - start, () => found.slice(start, end));
+  if (end - start <= BUFFERED_REPLY_BYTES_MAX) return within(end - start, () => found.slice(start, end));
   throw new HttpError(
     502,
     'TOOLONG',
-    `${end - start} bytes are more than the ${FORWARDED_REPLY_BYTES_MAX} that can be fetched from another shard in one request; read them with Range, or at a node of the shard ${store.shard.name}`,
+    `${end - start} bytes are more than the ${BUFFERED_REPLY_BYTES_MAX} that can be fetched from another shard in one request; read them with Range, or at a node of the shard ${store.shard.name}`,
   );
 }
 

@@ -48,6 +48,7 @@ import { BackPressure, NOTHING, UNPARSED_BYTES_MAX } from './back-pressure.ts';
 import { CONNECTION_BYTES, type MemoryHolder } from '../client-memory.ts';
 import type { ConnectionOwner } from './connection-core.ts';
 import { dispatch, rejectUnparsed, staysPostponed } from './dispatch.ts';
+import { ConnectionSink } from './reply-sink.ts';
 import { FetchedReplies } from './fetched-replies.ts';
 import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
@@ -141,6 +142,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   #paused = false;
   /** Whether a request was completed since the last turn. */
   #hasCompleted = false;
+  #sink: ConnectionSink | null = null;
 
   constructor(port: ConnectionOwner<Connection>, socket: Socket, id: number) {
     this.port = port;
@@ -170,6 +172,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     socket.on('close', () => {
       this.closed = true;
       this.countMemory();
+      this.#sink?.flushed();
       this.keyWait.end(CANCELLED);
     });
     // There is no client left to report the error to.
@@ -243,6 +246,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get reorderBuffer(): ReorderBuffer | null {
     return this.port.settings.relaxedOrder ? this.pipeline : null;
+  }
+
+  get replySink(): ConnectionSink {
+    return (this.#sink ??= new ConnectionSink(this));
   }
 
   get replyLimit(): FetchedReplies {
@@ -453,10 +460,11 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     if (this.#hasCompleted || this.writer.length > 0) this.#onProgress();
     if (!this.pipeline.hasPending) this.pipeline.submit();
     this.#advance();
-    this.#writePushes();
+    if (this.#sink?.isWithinReply !== true) this.#writePushes();
     this.#flush();
     this.countMemory();
     this.#fetched?.flushed();
+    this.#sink?.flushed();
     if (this.closing || (this.inputEnded && !this.backPressure.stalled)) this.#finishIfIdle();
   }
 

@@ -75,6 +75,25 @@ export interface FlowControl {
   isCongested(read: Request | null): boolean;
   /** Set if the client's requests for different shards may run in any order. */
   readonly reorderBuffer?: ReorderBuffer | null;
+  readonly replySink?: ReplySink | undefined;
+}
+
+/** A connection that takes a long reply in chunks: see `routing/reply-fetcher.ts`. */
+export interface ReplySink {
+  readonly writer: ReplyWriter & {
+    bulkHeader(length: number): void;
+    bulkPart(bytes: Buffer, isLast: boolean): void;
+  };
+  /** While this is set, nothing else may be written. */
+  isWithinReply: boolean;
+  /**
+   * Waits until the client has read its output, and reserves memory. Resolves to false if the client has
+   * gone.
+   */
+  whenReady(bytes: number): Promise<boolean>;
+  /** Sends what was written, and releases the reservation. */
+  written(reservedBytes: number): void;
+  disconnect(): void;
 }
 
 /** Keeps the replies that arrive before their turn: see `shards/proxy/relaxed-order.ts`. */

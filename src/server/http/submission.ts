@@ -27,7 +27,6 @@ import {
 } from '../engine/request.ts';
 import { SEVERAL_SLOTS, Footprint, footprintOf } from '../../store/slots/footprint.ts';
 import { clusterDown, outcomeUnknown } from '../errors.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';
 import { crossSlotError } from '../shards/cross-slot.ts';
 import { crossSlotRejection } from '../transactions/planner.ts';
@@ -137,7 +136,7 @@ class RepeatableReply extends ReplyReservation {
   override readonly coversWrites: boolean = true;
 
   override tooLong(bytes: number): void {
-    if (bytes <= FORWARDED_REPLY_BYTES_MAX) this.withheld(bytes);
+    this.withheld(bytes);
   }
 }
 

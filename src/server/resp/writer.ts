@@ -234,6 +234,17 @@ export class RespWriter implements ReplyWriter {
     if (length >= LONG_BYTES) this.#onSlab?.();
   }
 
+  /** Starts a bulk string whose bytes follow with {@link bulkPart}. */
+  bulkHeader(length: number): void {
+    this.#header(0x24, length);
+  }
+
+  bulkPart(bytes: Buffer, isLast: boolean): void {
+    if (!this.#reserve(bytes.length + (isLast ? 2 : 0))) return;
+    this.#at += bytes.copy(this.#slab, this.#at);
+    if (isLast) this.#crlf();
+  }
+
   double(value: number, text: string = doubleText(value)): void {
     if (this.protocol === 3) this.#line(0x2c, text);
     else this.bulk(text);

@@ -25,6 +25,7 @@
  *           | 9 postponed: size of the withheld reply, or 0 | 10 as 3, with the size      from format 4 on
  *           | 11 as 0, followed by the time that the request took, in µs                from format 5 on
  *           | 12 entryBoundaries  writeNumber  writes, followed by 0, 1 or 11            from format 6 on
+ *           | 13 stream  size, followed by 0, 1, 11 or 12 with an empty reply    from format 6 on
  * ```
  */
 import { ByteReader, ByteWriter, FormatError, VARINT_BYTES_MAX } from '../../store/base/bytes.ts';
@@ -61,6 +62,7 @@ const FORMAT_VERSION = 1;
 const FORMAT_VERSION_WITH_LIMITS = 4;
 const FORMAT_VERSION_WITH_TIMES = 5;
 const FORMAT_VERSION_WITH_NOTICES = 6;
+const FORMAT_VERSION_WITH_STREAMS = 6;
 const OUTCOMES_VERSION_WITH_NOTICE = 2;
 const SENDER_FLAG = { mayNeedPassword: 1, needsPosition: 2 } as const;
 /**
@@ -90,6 +92,7 @@ const OUTCOME = {
   measured: 10,
   timed: 11,
   position: 12,
+  streamed: 13,
 } as const;
 const NO_ORIGIN: readonly string[] = [];
 const NAME_BYTES_MAX = 128;
@@ -139,6 +142,12 @@ export type DecodedRequest = {
   | { readonly kind: 'watch'; readonly keys: readonly string[] }
 );
 
+/** A reply that has to be fetched: see `reply-streams.ts`. */
+export interface StreamedReply {
+  readonly stream: number;
+  readonly bytes: number;
+}
+
 /** An {@link Outcome} on its way between nodes, where it includes the reply. */
 export type ForwardedOutcome =
   /** `reply`: encoded, see the store's `encoded-reply.ts`. `microseconds`: missing unless it was timed. */
@@ -148,8 +157,10 @@ export type ForwardedOutcome =
       readonly repeated: boolean;
       readonly microseconds?: number;
       readonly position?: ReplyPosition;
+      /** If set, `reply` is empty. */
+      readonly streamed?: StreamedReply | undefined;
     }
-  /** Run, but the reply is too long to be forwarded. */
+  /** Run, but the reply exceeds the sender's limit, or that of a format without reply streams. */
   | { readonly kind: 'tooLong'; readonly bytes?: number }
   /** `withheldBytes`: set if the request is postponed; the size of its withheld reply, or 0. */
   | (NotRun & { readonly withheldBytes?: number })
@@ -262,6 +273,11 @@ export function acceptsNotice(requests: Uint8Array): boolean {
   return (requests[0] ?? 0) >= FORMAT_VERSION_WITH_NOTICES;
 }
 
+/** Whether the sender of these encoded requests can fetch reply streams. */
+export function acceptsStreams(requests: Uint8Array): boolean {
+  return (requests[0] ?? 0) >= FORMAT_VERSION_WITH_STREAMS;
+}
+
 function writeOrigin(writer: ByteWriter, request: Request): void {
   const { identity } = request.client;
   // Any write can break a lock, which the audit trail records.
@@ -305,6 +321,7 @@ export function encodeOutcomes(
   for (const outcome of outcomes) {
     switch (outcome.kind) {
       case 'reply':
+        if (outcome.streamed !== undefined) writeStreamed(writer, outcome.streamed);
         if (outcome.position !== undefined) writePosition(writer, outcome.position);
         if (outcome.microseconds !== undefined) writer.byte(OUTCOME.timed);
         else writer.byte(outcome.repeated ? OUTCOME.repeated : OUTCOME.reply);
@@ -339,6 +356,12 @@ export function encodeOutcomes(
   return writer.view();
 }
 
+function writeStreamed(writer: ByteWriter, { stream, bytes }: StreamedReply): void {
+  writer.byte(OUTCOME.streamed);
+  writer.varint(stream);
+  writer.varint(bytes);
+}
+
 function writePosition(writer: ByteWriter, { entryBoundaries, writeNumber, writes }: ReplyPosition): void {
   writer.byte(OUTCOME.position);
   writer.varint(entryBoundaries);
@@ -350,13 +373,22 @@ function writePosition(writer: ByteWriter, { entryBoundaries, writeNumber, write
 export function decodeOutcomes(bytes: Uint8Array): ForwardedOutcome[] {
   const reader = new ByteReader(bytes);
   readNotice(reader);
-  return readItems(reader, 1, readPositionedOutcome);
+  return readItems(reader, 1, readStreamedOutcome);
 }
 
 /** Reads the header of encoded outcomes. Returns null if their format has no commit notice. */
 export function readNotice(reader: ByteReader): CommitNotice | null {
   if (readVersion(reader, OUTCOMES_VERSION_WITH_NOTICE) === FORMAT_VERSION) return null;
   return { term: reader.varint('a term'), index: reader.varint('an index') };
+}
+
+function readStreamedOutcome(reader: ByteReader): ForwardedOutcome {
+  if (reader.peek() !== OUTCOME.streamed) return readPositionedOutcome(reader);
+  reader.byte('an outcome');
+  const streamed = { stream: reader.varint('a stream'), bytes: reader.varint('a size') };
+  const outcome = readPositionedOutcome(reader);
+  if (outcome.kind === 'reply') return { ...outcome, streamed };
+  return reader.fail('corrupt forwarded outcome: a stream without a reply');
 }
 
 function readPositionedOutcome(reader: ByteReader): ForwardedOutcome {

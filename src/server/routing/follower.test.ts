@@ -479,7 +479,7 @@ test('requests beyond the limit on pending bytes are rejected, with replies in o
   expect(client.replies).toEqual(['OK', '-BUSY']);
 });
 
-test('a reply gets an error if it exceeds the forwarding limit, alone or together with replies to writes', async () => {
+test('without reply streams, a reply above the limit gets an error, alone or with replies to writes', async () => {
   const set = (key: string, bytes: number): unknown =>
     remote.store.execute(dataCommands.get('set')!, ['SET', key, 'x'.repeat(bytes)], noReply);
   remote.store.beginEntry(1, 1);

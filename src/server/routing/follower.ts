@@ -61,6 +61,7 @@ import {
 import { type Deadlines, ExpiredRpcError, type SendRpc } from './deadlines.ts';
 import { LARGE_RESPONSE_BYTES } from './leader.ts';
 import { hasRun, QueuedGroup, type RpcContents } from './queued-group.ts';
+import { ReplyFetcher } from './reply-fetcher.ts';
 import type { GroupRoute } from './router.ts';
 import type { Target } from './target.ts';
 
@@ -121,8 +122,10 @@ export class Forwarder implements GroupRoute {
   readonly #groups = new Map<RequestGroup, QueuedGroup>();
   readonly #levels = RPCS_MAX.map((rpcsMax): Level => ({ queue: new Set(), rpcsMax, rpcs: 0, sentAt: 0 }));
   readonly #inFlight = new Set<InFlightRpc>();
-  /** The groups whose outcomes wait until this node has applied the leader's state. */
-  readonly #held = new Set<QueuedGroup>();
+  /** The groups whose outcomes wait until this node has applied the state of that leader. */
+  readonly #held = new Map<QueuedGroup, NodeId>();
+  readonly #fetchers = new Set<ReplyFetcher>();
+  readonly #assembling = { last: Promise.resolve() };
   readonly #pending = { bytes: 0 };
   #turns = 0;
   /** When the leader last accepted a whole RPC. */
@@ -176,7 +179,8 @@ export class Forwarder implements GroupRoute {
   stop(): void {
     this.#stopped = true;
     for (const { controller } of this.#inFlight) controller.abort();
-    for (const queued of this.#held) this.#release(queued);
+    for (const queued of this.#held.keys()) this.#release(queued);
+    for (const fetcher of this.#fetchers) fetcher.close();
     this.#flush();
   }
 
@@ -299,20 +303,45 @@ export class Forwarder implements GroupRoute {
     let retriesLater = false;
     const rest = outcomes.values();
     for (const queued of groups) {
-      if (queued.receive(rest, rpc.notice) && !this.#stopped) this.#hold(queued);
-      else if (this.#settle(queued, hasExpired)) retriesLater = true;
+      if (queued.receive(rest, rpc.notice) && !this.#stopped) this.#hold(queued, leader);
+      else if (!this.#startFetching(queued, leader) && this.#settle(queued, hasExpired)) retriesLater = true;
     }
     if (retriesLater) this.#checkLater();
     else this.#flushSoon();
   }
 
-  #hold(queued: QueuedGroup): void {
-    this.#held.add(queued);
+  #hold(queued: QueuedGroup, leader: NodeId): void {
+    this.#held.set(queued, leader);
     queued.observer?.whenApplied(() => this.#release(queued));
   }
 
   #release(queued: QueuedGroup): void {
-    if (!this.#held.delete(queued)) return;
+    const leader = this.#held.get(queued);
+    this.#held.delete(queued);
+    if (leader !== undefined && !this.#startFetching(queued, leader)) this.#settleAlone(queued);
+  }
+
+  /** If the group has streamed replies, returns true, and settles it when they are delivered. */
+  #startFetching(queued: QueuedGroup, leader: NodeId): boolean {
+    const replies = queued.streamedReplies;
+    if (replies === null) return false;
+    const { clock, ask } = this.#options;
+    const fetcher = new ReplyFetcher(replies, {
+      clock,
+      ask: ask.bind(null, leader),
+      assembling: this.#assembling,
+    });
+    this.#fetchers.add(fetcher);
+    if (this.#stopped) fetcher.close();
+    void queued.fetchReplies(fetcher).then(() => {
+      this.#fetchers.delete(fetcher);
+      fetcher.close();
+      this.#settleAlone(queued);
+    });
+    return true;
+  }
+
+  #settleAlone(queued: QueuedGroup): void {
     if (this.#settle(queued, false)) this.#checkLater();
     else this.#flushSoon();
   }
@@ -369,7 +398,8 @@ function outcomesOf(requests: readonly ForwardableRequest[], response: Uint8Arra
   // Validates all replies before the first is written to a client, because a partly written reply can't be
   // undone.
   for (const outcome of outcomes)
-    if (outcome.kind === 'reply') writeEncodedReply(new ByteReader(outcome.reply), noReply);
+    if (outcome.kind === 'reply' && outcome.streamed === undefined)
+      writeEncodedReply(new ByteReader(outcome.reply), noReply);
   if (outcomes.length !== requests.length)
     throw new Error(`got ${outcomes.length} outcomes for ${requests.length} forwarded requests`);
   requests.forEach((request, at) => {

@@ -25,6 +25,7 @@ import {
 } from '../engine/request.ts';
 import {
   acceptsNotice,
+  acceptsStreams,
   acceptsTimes,
   type DecodedRequest,
   decodeRequests,
@@ -32,6 +33,8 @@ import {
   type ForwardedOutcome,
 } from './codec.ts';
 import type { Withdrawable } from './deadlines.ts';
+import { PieceEncoder } from './piece-encoder.ts';
+import { isStreamRequest, type ReplyStream, type ReplyStreams } from './reply-streams.ts';
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { CLIENT_REPLY_BYTES, Group, type GroupOwner } from '../engine/request-group.ts';
 import { GROUP_LIMITS, type GroupLimits, submitGroup } from '../engine/submit-group.ts';
@@ -41,14 +44,19 @@ import { databaseAfter } from '../../store/commands/databases.ts';
 import { slotCommandOf } from '../../store/commands/cluster-keys.ts';
 
 /**
- * Size limit for one reply, for the replies to an RPC's writes, and for those to the reads before them.
+ * Size limit for a reply that is not streamed, such as a part of a request across shards. In an RPC, such
+ * replies to writes share it, and so do those to the reads before them.
  */
-export const FORWARDED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
+export const BUFFERED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
 /**
  * Once the replies exceed this size, the reads after the last write are postponed to the next RPC: they are
  * reported as not run.
  */
 export const LARGE_RESPONSE_BYTES: number = 8 * 1024 * 1024;
+/** Replies without a limit are streamed once the response has this size, unless they are very short. */
+const INLINE_BYTES_MAX: number = 4 * 1024 * 1024;
+const STREAMED_BYTES_MIN = 1024;
+const NO_BYTES = new Uint8Array(0);
 const NO_LIMITS: GroupLimits = { ...GROUP_LIMITS, replyBytes: Infinity };
 const POSTPONED: ForwardedOutcome = { ...BACKPRESSURE, withheldBytes: 0 };
 
@@ -76,7 +84,9 @@ export async function runForwarded(
   deletedAt: () => number = () => users.deletedAt,
   isAbandoned: (() => boolean) | null = null,
   withdrawable: Withdrawable | null = null,
+  streams: ReplyStreams | null = null,
 ): Promise<Uint8Array> {
+  if (streams !== null && isStreamRequest(body)) return streams.respond(body);
   const arrived = decodeRequests(body);
   const rpc: RpcState = {
     ...NO_RETRIES,
@@ -86,6 +96,7 @@ export async function runForwarded(
     length: arrived.length,
     open: arrived.length,
     hasLimits: arrived.every(({ limits }) => limits !== null),
+    streams: acceptsStreams(body) ? streams : null,
     acceptsTimes: acceptsTimes(body),
     deletedAt,
     isAbandoned,
@@ -117,6 +128,7 @@ export async function runForwarded(
   await rpc.first.promise;
   if (rpc.hasLimits && rpc.open > 0) for (const { group } of pipelines) engine.handBackHeld(group);
   await rpc.all.promise;
+  if (isAbandoned?.() === true) for (const { stream } of pipelines) stream?.close();
   const notice = acceptsNotice(body) ? { term: engine.term, index: engine.store.appliedIndex } : null;
   return encodeOutcomes(
     clients.map((client) => client.outcome),
@@ -131,7 +143,7 @@ function groupByClient(
 ): { pipelines: ForwardedPipeline[]; clients: ForwardedClient[]; requests: Request[] } {
   const pipelines: ForwardedPipeline[] = [];
   const newPipeline = (): ForwardedPipeline =>
-    (pipelines[pipelines.length] = { group: new Group<Request>(rpc, true), bytes: 0 });
+    (pipelines[pipelines.length] = { group: new Group<Request>(rpc, true), bytes: 0, stream: null });
   // In the formats without limits, any two requests may come from the same client.
   let shared: ForwardedPipeline | undefined;
   const clients: ForwardedClient[] = [];
@@ -179,7 +191,7 @@ type Role = 'write' | 'readBeforeWrite' | 'deferrable';
 /** State that the requests of one RPC share. */
 interface RpcState extends GroupOwner<Request> {
   readonly store: Engine['store'];
-  /** The bytes of the complete replies. */
+  /** The bytes of the complete replies, and by role of those that are not streamed. */
   bytes: number;
   readonly bytesByRole: Record<Role, number>;
   /** The number of requests, and of those that have no outcome yet. */
@@ -188,6 +200,8 @@ interface RpcState extends GroupOwner<Request> {
   /** Only a node that has sent limits retries a postponed request at once. */
   readonly hasLimits: boolean;
   readonly acceptsTimes: boolean;
+  /** Null if the forwarding node can't fetch them. */
+  readonly streams: ReplyStreams | null;
   readonly deletedAt: () => number;
   /** If so, no more requests run, because later ones of their clients may have overtaken them. */
   readonly isAbandoned: (() => boolean) | null;
@@ -201,6 +215,7 @@ interface ForwardedPipeline {
   readonly group: RequestGroup;
   /** The bytes of the replies so far. Infinite after a withheld reply, because nothing may follow that. */
   bytes: number;
+  stream: ReplyStream | null;
 }
 
 /** Stands in for the client of one request. */
@@ -254,10 +269,11 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
     if (this.#needsPosition) this.#writeNumber = this.#rpc.store.writeNumber;
     if (!group.isPastWrites) this.#role = isWrite(group.at(0)) ? 'write' : 'readBeforeWrite';
     if (this.#role === 'readBeforeWrite') this.#replyBytesMax = 0;
+    if (this.#replyBytesMax === 0 && this.#rpc.streams !== null) return (this.#encoder = new PieceEncoder());
     const before = this.#role === 'deferrable' ? 0 : bytesByRole[this.#role];
     const asked =
       this.#replyBytesMax === 0 ? Infinity : Math.max(SHORT_REPLY_BYTES, this.#replyBytesMax - bytes);
-    return (this.#encoder = new MeasuringEncoder(Math.min(FORWARDED_REPLY_BYTES_MAX - before, asked)));
+    return (this.#encoder = new MeasuringEncoder(Math.min(BUFFERED_REPLY_BYTES_MAX - before, asked)));
   }
 
   complete(_request: Request, outcome: Outcome): void {
@@ -265,7 +281,8 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
     this.outcome = this.#toForwarded(outcome);
     const bytes = this.#encoder?.length ?? 0;
     rpc.bytes += bytes;
-    rpc.bytesByRole[this.#role] += bytes;
+    if (this.outcome.kind !== 'reply' || this.outcome.streamed === undefined)
+      rpc.bytesByRole[this.#role] += bytes;
     this.pipeline.bytes += this.#encoder?.overflowed === true ? Infinity : bytes;
     if (rpc.open === rpc.length) rpc.first.resolve();
     if (--rpc.open === 0) rpc.all.resolve();
@@ -274,7 +291,7 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
   #toForwarded(outcome: Outcome): ForwardedOutcome {
     switch (outcome.kind) {
       case 'replied':
-        return this.#withPosition(this.#withReply(outcome.repeated));
+        return this.#withPosition(this.#withReply(outcome.repeated, outcome.allocatedBytes));
       case 'notRun':
         return outcome.reason === 'backpressure' && this.#rpc.hasLimits ? POSTPONED : outcome;
       case 'watched':
@@ -294,16 +311,30 @@ class ForwardedClient extends ForwardedIdentity implements Client, FlowControl {
     return { ...outcome, position: { entryBoundaries, writeNumber, writes: last - writeNumber } };
   }
 
-  #withReply(repeated: boolean): ForwardedOutcome {
+  #withReply(repeated: boolean, allocatedBytes: number): ForwardedOutcome {
     const encoder = this.reply;
+    const { streams } = this.#rpc;
+    const bytes = encoder.size;
+    const isLong = bytes > Math.max(STREAMED_BYTES_MIN, INLINE_BYTES_MAX - this.#rpc.bytes);
+    if (isLong && streams !== null && encoder instanceof PieceEncoder) {
+      const stream = (this.pipeline.stream ??= streams.open());
+      stream.add(encoder.takePieces(), bytes, allocatedBytes);
+      const outcome = {
+        kind: 'reply',
+        reply: NO_BYTES,
+        repeated,
+        streamed: { stream: stream.id, bytes },
+      } as const;
+      return repeated ? outcome : { ...outcome, microseconds: this.#microseconds };
+    }
     if (!encoder.overflowed) {
-      const reply = encoder.view();
+      const reply = encoder instanceof PieceEncoder ? encoder.takeJoined() : encoder.view();
       if (repeated || this.#microseconds === 0) return { kind: 'reply', reply, repeated };
       return { kind: 'reply', reply, repeated, microseconds: this.#microseconds };
     }
     if (this.#replyBytesMax === 0) return { kind: 'tooLong' };
-    const bytes = encoder.size;
-    const mayFitLater = this.#role === 'deferrable' && bytes <= FORWARDED_REPLY_BYTES_MAX;
+    const mayFitLater =
+      this.#role === 'deferrable' && (streams !== null || bytes <= BUFFERED_REPLY_BYTES_MAX);
     return mayFitLater ? { ...BACKPRESSURE, withheldBytes: bytes } : { kind: 'tooLong', bytes };
   }
 }

@@ -10,7 +10,9 @@ import {
   NOT_LEADER,
   type Outcome,
   REPLIED,
+  replied,
   replyWithError,
+  UNKNOWN,
   writeCopiedReply,
   WRONG_SHARD,
 } from '../engine/outcome.ts';
@@ -29,8 +31,14 @@ import {
 import type { CommitNotice, ForwardingObserver } from '../engine/reply-position.ts';
 import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
 import { replyTooLong } from '../errors.ts';
-import { type ForwardableRequest, type ForwardedOutcome, leaderChecksPermissions } from './codec.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from './leader.ts';
+import {
+  type ForwardableRequest,
+  type ForwardedOutcome,
+  leaderChecksPermissions,
+  type StreamedReply,
+} from './codec.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from './leader.ts';
+import { ASSEMBLED_BYTES_MAX, type ReplyFetcher } from './reply-fetcher.ts';
 
 const RPC_REQUESTS_MAX = 4_096;
 /**
@@ -46,6 +54,8 @@ export interface RpcContents {
   bytes: number;
   slowCalls: number;
 }
+
+type StreamedOutcome = Extract<ForwardedOutcome, { kind: 'reply' }> & { readonly streamed: StreamedReply };
 
 interface QueuedRequest {
   /** Null once a blocking command is cancelled. */
@@ -72,6 +82,8 @@ export class QueuedGroup {
   /** How many of those need the leader, and the outcomes of all until they are settled. */
   #forwarded = 0;
   #outcomes: (ForwardedOutcome | undefined)[] = [];
+  /** The outcome of the first request, if {@link fetchReplies} has dealt with its reply. */
+  #fetched: Outcome | null = null;
   readonly #pending: { bytes: number };
   readonly #activity: Activity | undefined;
 
@@ -165,6 +177,26 @@ export class QueuedGroup {
     return hasAnyRun && this.observer?.onResponse(notice, blocks) === true;
   }
 
+  /** The replies that {@link fetchReplies} has to get before {@link settle}; null if there are none. */
+  get streamedReplies(): StreamedReply[] | null {
+    return this.#outcomes.some(isStreamed)
+      ? this.#outcomes.filter(isStreamed).map(({ streamed }) => streamed)
+      : null;
+  }
+
+  /** Writes all replies up to the last streamed one, and completes the requests before that. */
+  async fetchReplies(fetcher: ReplyFetcher): Promise<void> {
+    const outcomes = this.#outcomes;
+    for (const outcome of outcomes.filter(isStreamed)) {
+      const count = outcomes.indexOf(outcome);
+      this.#sent -= count;
+      this.#complete(count, outcomes.splice(0, count));
+      const request = this.#queued[0]?.request as Request;
+      this.observer?.beforeReply(outcome.position);
+      this.#fetched = await fetchReply(request, outcome, fetcher);
+    }
+  }
+
   /**
    * Completes the requests that have run, and hands back the rest if its owner has to act first. Returns
    * false if the leader has not accepted the rest.
@@ -223,8 +255,9 @@ export class QueuedGroup {
     if (request === null || forwarded?.kind !== 'reply') return deliver(request, forwarded);
     const activity = this.#activity;
     const errorCount = activity?.errorCount;
-    this.observer?.beforeReply(forwarded.position);
-    const outcome = deliver(request, forwarded);
+    if (this.#fetched === null) this.observer?.beforeReply(forwarded.position);
+    const outcome = this.#fetched ?? deliver(request, forwarded);
+    this.#fetched = null;
     this.observer?.afterReply(request, forwarded.position);
     const { identity } = request.client;
     if (activity === undefined || identity === NODE_CLIENT.identity) return outcome;
@@ -254,6 +287,29 @@ function startsKeyWait(request: Request | null): boolean {
   return request?.kind === 'command' && request.command.group !== 'lock' && !isRetry(request);
 }
 
+function isStreamed(outcome: ForwardedOutcome | undefined): outcome is StreamedOutcome {
+  return outcome?.kind === 'reply' && outcome.streamed !== undefined;
+}
+
+/** Like {@link deliver}, for a reply that the leader still has. */
+async function fetchReply(
+  request: Request,
+  { streamed: { bytes }, repeated }: StreamedOutcome,
+  fetcher: ReplyFetcher,
+): Promise<Outcome> {
+  const { client } = request;
+  const sink = client.flowControl?.replySink;
+  const lost = isWrite(request) ? UNKNOWN : NOT_LEADER;
+  if (sink !== undefined && sink.writer === client.reply)
+    return (await fetcher.pipe(bytes, sink)) ? replied(repeated) : lost;
+  if (bytes > ASSEMBLED_BYTES_MAX) {
+    await fetcher.skip(bytes);
+    return replyWithError(client.reply, replyTooLong(ASSEMBLED_BYTES_MAX));
+  }
+  const reply = await fetcher.assemble(bytes, sink);
+  return reply === null ? lost : writeCopiedReply(client.reply, reply, repeated);
+}
+
 function isForwardable(request: Request | null): request is ForwardableRequest {
   return request !== null && request.kind !== 'text';
 }
@@ -278,7 +334,7 @@ function deliver(request: Request | null, outcome: ForwardedOutcome = NOT_LEADER
       return writeCopiedReply(client.reply, outcome.reply, outcome.repeated);
     case 'tooLong':
       if (outcome.bytes !== undefined) client.flowControl?.replyLimit?.tooLong(outcome.bytes);
-      return replyWithError(client.reply, replyTooLong(FORWARDED_REPLY_BYTES_MAX));
+      return replyWithError(client.reply, replyTooLong(BUFFERED_REPLY_BYTES_MAX));
     case 'watched':
       client.reply.ok();
       return outcome;

@@ -14,6 +14,7 @@ import { routeInternal, type Router } from '../routing/router.ts';
 import type { NodeStatus } from '../status.ts';
 import type { Interruptions } from '../abandonment/interruptions.ts';
 import type { ClientMemory } from '../client-memory.ts';
+import type { ReplyStreams } from '../routing/reply-streams.ts';
 import { RpcError } from '../../transport/rpc.ts';
 
 export interface ShardNode {
@@ -38,6 +39,7 @@ export interface ShardNode {
   readonly router: Router;
   readonly users: KnownUsers;
   readonly memory: ClientMemory;
+  readonly replyStreams?: ReplyStreams;
   /** The id of this shard's Raft group. */
   readonly clusterId: string;
   /** Returns the flags of this shard's members. */

@@ -347,7 +347,15 @@ export class Shards {
     const { engine, users } = this.node;
     const { own } = this;
     return this.#deadlines.respond(engine, rpc, (requests, withdrawable) =>
-      runForwarded(engine, requests, users, () => own.state?.usersDeletedAt ?? 0, isAbandoned, withdrawable),
+      runForwarded(
+        engine,
+        requests,
+        users,
+        () => own.state?.usersDeletedAt ?? 0,
+        isAbandoned,
+        withdrawable,
+        this.node.replyStreams,
+      ),
     );
   }
 

@@ -14,7 +14,7 @@ import { callOfPrepare } from '../../store/commands/two-phase-commit.ts';
 import type { Vote } from '../../store/transactions/messages.ts';
 import { type Client, sizeOf } from '../engine/request.ts';
 import { errorCodeOf } from '../errors.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { crossShardReplyTooLong, type GatheredReplies } from './gathered-replies.ts';
 import type { Outbox } from './outbox.ts';
 import { type Failure, type Participants, readHead, rejected } from './participants.ts';
@@ -157,7 +157,7 @@ export class Attempt {
       return gathered.isGranted ? this.#notForwarded : { reason: 'withheld' };
     }
     const replyBytes = this.#participants.reduce((sum, each) => sum + each.replyBytes, 0);
-    if (replyBytes > FORWARDED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(replyBytes));
+    if (replyBytes > BUFFERED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(replyBytes));
     if (this.#participants.some(({ result }) => result === 'watch'))
       return { reply: WATCH_FAILED, applies: false };
     const replies = Array.from<Uint8Array>({ length: pieces.length });
@@ -252,7 +252,7 @@ export class Attempt {
   /** The replies of an RPC share its size limit. The attempt after a conflict has RPCs of its own. */
   get #notForwarded(): Failure {
     if (!this.#options.waits) return { reason: 'conflict' };
-    return rejected(crossShardReplyTooLong(FORWARDED_REPLY_BYTES_MAX));
+    return rejected(crossShardReplyTooLong(BUFFERED_REPLY_BYTES_MAX));
   }
 
   #hold(bytes: number): void {

@@ -7,14 +7,14 @@ import type { Clock } from '../clock.ts';
 import type { Client } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { ReplyReservation } from '../reply-limit.ts';
-import { FORWARDED_REPLY_BYTES_MAX, LARGE_RESPONSE_BYTES } from '../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX, LARGE_RESPONSE_BYTES } from '../routing/leader.ts';
 
 /** The most by which a piece's reply shrinks when it is joined with others: headers, or a summand. */
 const PIECE_OVERHEAD_BYTES = 32;
 
 /** `size`: a lower bound of the reply's size. */
 export function crossShardReplyTooLong(size: number): string {
-  return errorText(ERRORS.crossShardReplyTooLong, { size, bytes: FORWARDED_REPLY_BYTES_MAX });
+  return errorText(ERRORS.crossShardReplyTooLong, { size, bytes: BUFFERED_REPLY_BYTES_MAX });
 }
 
 export class GatheredReplies extends ReplyReservation {
@@ -72,7 +72,7 @@ export class GatheredReplies extends ReplyReservation {
   /** Returns the error if the replies of this round, to `pieces` pieces, are certainly too long to join. */
   rejection(pieces: number): string | null {
     const size = this.totalBytes - PIECE_OVERHEAD_BYTES * pieces;
-    const isTooLong = Math.max(size, this.largestBytes) > FORWARDED_REPLY_BYTES_MAX;
+    const isTooLong = Math.max(size, this.largestBytes) > BUFFERED_REPLY_BYTES_MAX;
     return isTooLong ? crossShardReplyTooLong(Math.max(size, this.largestBytes)) : null;
   }
 

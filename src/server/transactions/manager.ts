@@ -19,7 +19,7 @@ import type { Clock } from '../clock.ts';
 import { PENDING_BYTES_MAX } from '../engine/admission.ts';
 import { type Client, NODE_CLIENT } from '../engine/request.ts';
 import { busy, errorCodeOf, ERRORS, errorText } from '../errors.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { Attempt, type AttemptContext, type AttemptOptions, type Finished } from './attempt.ts';
 import { crossShardReplyTooLong, type GatheredReplies } from './gathered-replies.ts';
 import { type Failure, readHead, rejected } from './participants.ts';
@@ -182,7 +182,7 @@ export class Manager {
       if (step.done !== true) step = steps.next(prepared);
     } while (step.done !== true);
     const { length } = step.value.reply;
-    if (length > FORWARDED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(length));
+    if (length > BUFFERED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(length));
     return this.#decide(attempt, step.value);
   }
 

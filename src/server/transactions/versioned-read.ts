@@ -7,7 +7,7 @@ import { ByteReader } from '../../store/base/bytes.ts';
 import { keysOf } from '../../store/command.ts';
 import type { Client } from '../engine/request.ts';
 import { errorCodeOf } from '../errors.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { crossShardReplyTooLong, type GatheredReplies } from './gathered-replies.ts';
 import { type Participants, readHead } from './participants.ts';
 import { partsOf } from './parts.ts';
@@ -58,11 +58,11 @@ export async function readWithoutLocks(
   const error = gathered.rejection(replies.length);
   if (error !== null) return { error };
   if (gathered.isExceeded && !gathered.isGranted) return 'withheld';
-  if (results.includes('tooLong')) return { error: crossShardReplyTooLong(FORWARDED_REPLY_BYTES_MAX) };
+  if (results.includes('tooLong')) return { error: crossShardReplyTooLong(BUFFERED_REPLY_BYTES_MAX) };
   if (results.includes('failed')) return null;
   if (results.includes('changed')) return 'changed';
   const last = steps.next(replies);
   if (last.done !== true) return null;
   const { reply } = last.value;
-  return reply.length > FORWARDED_REPLY_BYTES_MAX ? { error: crossShardReplyTooLong(reply.length) } : reply;
+  return reply.length > BUFFERED_REPLY_BYTES_MAX ? { error: crossShardReplyTooLong(reply.length) } : reply;
 }

@@ -44,7 +44,7 @@ const NAN_BYTES = Buffer.from([0, 0, 0, 0, 0, 0, 0xf8, 0xff]);
 export class ReplyEncoder implements ReplyWriter {
   readonly #target: ReplyWriter;
   readonly #limit: number;
-  readonly #writer = new ByteWriter(BUFFER_BYTES);
+  #writer = new ByteWriter(BUFFER_BYTES);
   #overflowed = false;
   #omittedBytes = 0;
   #failed = false;
@@ -81,6 +81,18 @@ export class ReplyEncoder implements ReplyWriter {
   /** The encoded bytes. The next reply may change this view. */
   view(): Buffer {
     return this.#writer.view();
+  }
+
+  /** Removes the encoded bytes, and returns them in a buffer of their size. */
+  protected take(): Buffer {
+    const bytes = Buffer.from(this.#writer.view());
+    this.#writer = new ByteWriter(BUFFER_BYTES);
+    return bytes;
+  }
+
+  /** Starts a bulk string whose characters the subclass keeps. */
+  protected bulkHeader(length: number): void {
+    this.#count(TAG.bulk, length);
   }
 
   ok(): void {
@@ -217,6 +229,13 @@ export class ReplyEncoder implements ReplyWriter {
 /** Writes an encoded reply with all its elements. Throws a `FormatError` if the bytes are malformed. */
 export function writeEncodedReply(reader: ByteReader, reply: ReplyWriter): void {
   for (let left = 1; left > 0; left--) left += writeEncodedElement(reader, reply);
+}
+
+/** If a bulk string is next, reads up to its characters and returns their number. Otherwise reads nothing. */
+export function readBulkHeader(reader: ByteReader): number | null {
+  if (reader.peek() !== TAG.bulk) return null;
+  reader.byte('a reply');
+  return reader.varint('the length of a bulk string');
 }
 
 /** Writes one reply or opens an aggregate. Returns the number of elements that follow. */

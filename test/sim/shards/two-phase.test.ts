@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { PENDING_BYTES_MAX } from '../../../src/server/engine/admission.ts';
 import { callsOf, NODE_CLIENT } from '../../../src/server/engine/request.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../../../src/server/routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../../../src/server/routing/leader.ts';
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import { type ParticipantParts, ShardParticipants } from '../../../src/server/shards/proxy/participants.ts';
 import { readHead } from '../../../src/server/transactions/participants.ts';
@@ -243,7 +243,7 @@ describe('a prepare', () => {
 
   test('with a reply that is too long applies nothing, and counts as memory until it ends', () =>
     runSharded(3, async (story) => {
-      const padding = Buffer.alloc(Math.max(PENDING_BYTES_MAX, FORWARDED_REPLY_BYTES_MAX));
+      const padding = Buffer.alloc(Math.max(PENDING_BYTES_MAX, BUFFERED_REPLY_BYTES_MAX));
       let other: unknown;
       intercept(story, 's3', {
         'prepare main': once(async (send) => Buffer.concat([(await send())!, padding])),

@@ -1,6 +1,6 @@
 /** Holds a shard's reply that this node processes before it replies to its client. */
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../../reply-limit.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import type { Outcome } from '../../engine/outcome.ts';
 import { outcomeUnknown } from '../../errors.ts';
@@ -33,7 +33,7 @@ export class BufferedReply implements Receiver {
   /** Created when the reply arrives, so that its limit allows for the replies that have arrived before. */
   get reply(): ShardReply {
     if (this.#encoder !== null) return this.#encoder;
-    let bytesMax = FORWARDED_REPLY_BYTES_MAX;
+    let bytesMax = BUFFERED_REPLY_BYTES_MAX;
     if (this.limit !== undefined) {
       this.#buffers.latest?.close();
       this.#buffers.latest = this;

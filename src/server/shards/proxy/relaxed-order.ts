@@ -12,6 +12,7 @@ import {
   type FlowControl,
   isBlocking,
   type ReorderBuffer,
+  type ReplySink,
   type Request,
   type RequestGroup,
 } from '../../engine/request.ts';
@@ -79,6 +80,10 @@ class ShardPart implements Receiver, FlowControl {
     this.#buffer = buffer;
     this.#clientFlow = (requests[0] as Request).client.flowControl;
     this.replyLimit = this.#clientFlow?.replyLimit ?? null;
+  }
+
+  get replySink(): ReplySink | undefined {
+    return this.#clientFlow?.replySink;
   }
 
   isCongested(read: Request | null): boolean {

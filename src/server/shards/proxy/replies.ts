@@ -5,7 +5,7 @@ import { noReply, type ReplyWriter } from '../../../store/reply.ts';
 import { type Outcome, replyWithError, writeCopiedReply } from '../../engine/outcome.ts';
 import type { Client } from '../../engine/request.ts';
 import { replyTooLong } from '../../errors.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
 import type { ShardReply } from './buffered-reply.ts';
 
 type Scalar = string | number | null;
@@ -14,7 +14,7 @@ export type Scalars = readonly Scalar[];
 
 /** Returns the scalars of a reply, or its first error. */
 export function scalarsOf(kept: ReplyEncoder): Scalars | string {
-  if (kept.overflowed) return replyTooLong(FORWARDED_REPLY_BYTES_MAX);
+  if (kept.overflowed) return replyTooLong(BUFFERED_REPLY_BYTES_MAX);
   const scalars: Scalar[] = [];
   return forEachScalar(kept.view(), (scalar) => scalars.push(scalar)) ?? scalars;
 }
@@ -35,6 +35,6 @@ export function forEachScalar(replies: Uint8Array, visit: (scalar: Scalar) => vo
 
 /** Writes a buffered reply to its client. */
 export function writeBufferedReply(kept: ShardReply, { reply }: Client): Outcome {
-  if (kept.overflowed) return replyWithError(reply, replyTooLong(FORWARDED_REPLY_BYTES_MAX));
+  if (kept.overflowed) return replyWithError(reply, replyTooLong(BUFFERED_REPLY_BYTES_MAX));
   return writeCopiedReply(reply, kept.view(), kept.isRepeated);
 }

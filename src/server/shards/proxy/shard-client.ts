@@ -10,7 +10,7 @@ import { type Client, isWrite, NODE_CLIENT, type Request } from '../../engine/re
 import { replyTooLong } from '../../errors.ts';
 import { Deadlines, type SendRpc } from '../../routing/deadlines.ts';
 import { Forwarder } from '../../routing/follower.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
 import { routeInternal, type GroupRoute } from '../../routing/router.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import type { Channel } from '../../transactions/participants.ts';
@@ -128,7 +128,7 @@ export class ShardClient {
     const encoder = buffer.reply;
     buffer.close();
     if (!encoder.overflowed) return encoder.view();
-    return encode((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
+    return encode((reply) => reply.error(replyTooLong(BUFFERED_REPLY_BYTES_MAX)));
   }
 
   /**

@@ -12,7 +12,7 @@ import { slotsCommand } from '../../../store/commands/shards.ts';
 import { coversOnce, type Ranges } from '../../../store/slots/ranges.ts';
 import { LEADER_WAIT_MS } from '../../engine/engine.ts';
 import { type CommandRequest, NODE_CLIENT, type Request } from '../../engine/request.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import { replyTooLong } from '../../errors.ts';
 import { readHead } from '../../transactions/participants.ts';
@@ -86,12 +86,12 @@ export class SlotOwners {
       this.names.map((name) => this.#shardClient.fetch(request, () => name, limit)),
     );
     if (limit?.isExceeded === true) {
-      if (limit.isGranted || limit.largestBytes > FORWARDED_REPLY_BYTES_MAX)
+      if (limit.isGranted || limit.largestBytes > BUFFERED_REPLY_BYTES_MAX)
         return {
           encoded: [],
           replies: [],
           slots: [],
-          errors: [replyTooLong(FORWARDED_REPLY_BYTES_MAX)],
+          errors: [replyTooLong(BUFFERED_REPLY_BYTES_MAX)],
           isIncomplete: false,
           isRepeated: false,
         };

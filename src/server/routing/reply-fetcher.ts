@@ -1,0 +1,156 @@
+/**
+ * Fetches one client's reply stream from the leader: see `reply-streams.ts`. A reply that goes to a
+ * connection unchanged is passed on chunk by chunk. One that this node has to convert, as for HTTP, is
+ * assembled first.
+ */
+import { allocating } from '../../memory/garbage.ts';
+import { heapBytes } from '../../memory/heap.ts';
+import { ByteReader } from '../../store/base/bytes.ts';
+import { readBulkHeader, writeEncodedElement } from '../../store/encoding/encoded-reply.ts';
+import type { Clock } from '../clock.ts';
+import type { ReplySink } from '../engine/request.ts';
+import type { StreamedReply } from './codec.ts';
+import { BUFFERED_REPLY_BYTES_MAX } from './leader.ts';
+import {
+  encodeStreamRequest,
+  REPLY_CHUNK_BYTES,
+  STREAM_ACTION,
+  STREAM_IDLE_MS_MAX,
+} from './reply-streams.ts';
+
+/** Size limit for a reply that is assembled. It exceeds the limit of a JSON response. */
+export const ASSEMBLED_BYTES_MAX: number = Math.max(BUFFERED_REPLY_BYTES_MAX, Math.floor(heapBytes() / 4));
+const KEEP_EVERY_MS = STREAM_IDLE_MS_MAX / 6;
+const TIMEOUT_MS = 30_000;
+const EMPTY: Uint8Array = new Uint8Array(0);
+
+export interface ReplyFetcherOptions {
+  readonly clock: Clock;
+  /** Sends an RPC to the node that has the stream, even if it no longer leads. */
+  readonly ask: (body: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>;
+  /** Fetchers that share this assemble one reply at a time, which bounds their memory. */
+  readonly assembling: { last: Promise<void> };
+}
+
+/** The elements of an aggregate may be in later chunks. */
+class ChunkReader extends ByteReader {
+  override count(what: string): number {
+    return this.varint(what);
+  }
+}
+
+export class ReplyFetcher {
+  readonly #options: ReplyFetcherOptions;
+  readonly #stream: number;
+  readonly #bytes: number;
+  readonly #controller = new AbortController();
+  readonly #cancelKeeping: () => void;
+  #offset = 0;
+  /** The rest of the last chunk. */
+  #unread = EMPTY;
+
+  /** `replies`: all those of the stream. They must be read in order. */
+  constructor(replies: readonly StreamedReply[], options: ReplyFetcherOptions) {
+    this.#options = options;
+    this.#stream = replies[0]?.stream ?? 0;
+    this.#bytes = replies.reduce((sum, { bytes }) => sum + bytes, 0);
+    this.#cancelKeeping = options.clock.every(
+      KEEP_EVERY_MS,
+      () => void this.#ask(STREAM_ACTION.keep, new AbortController()),
+    );
+  }
+
+  /** Writes the next reply to the sink. Resolves to false if the reply is lost, or its client has gone. */
+  async pipe(bytes: number, sink: ReplySink): Promise<boolean> {
+    const { writer } = sink;
+    let missingCharacters = 0;
+    const isComplete = await this.#read(bytes, sink, (chunk) => {
+      sink.isWithinReply = true;
+      for (const reader = new ChunkReader(chunk); reader.remaining > 0; ) {
+        if (missingCharacters === 0) {
+          const length = readBulkHeader(reader);
+          if (length === null) {
+            writeEncodedElement(reader, writer);
+            continue;
+          }
+          writer.bulkHeader((missingCharacters = length));
+        }
+        const part = reader.view(Math.min(missingCharacters, reader.remaining), 'a bulk string');
+        missingCharacters -= part.length;
+        writer.bulkPart(part, missingCharacters === 0);
+      }
+    });
+    if (!isComplete && sink.isWithinReply) sink.disconnect();
+    sink.isWithinReply = false;
+    return isComplete;
+  }
+
+  /** Resolves to the next reply, or to null if it is lost. `sink`: where it will end up, if that is known. */
+  async assemble(bytes: number, sink: ReplySink | undefined): Promise<Uint8Array | null> {
+    if (bytes <= this.#unread.length) return this.#take(bytes);
+    if (sink !== undefined && !(await sink.whenReady(bytes))) this.close();
+    const { assembling } = this.#options;
+    const { last } = assembling;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    assembling.last = promise;
+    await last;
+    allocating(bytes);
+    const reply = Buffer.allocUnsafeSlow(bytes);
+    let at = 0;
+    const isComplete = await this.#read(bytes, null, (chunk) => {
+      reply.set(chunk, at);
+      at += chunk.length;
+    });
+    sink?.written(bytes);
+    resolve();
+    return isComplete ? reply : null;
+  }
+
+  async skip(bytes: number): Promise<void> {
+    if (this.#offset - this.#unread.length + bytes === this.#bytes) this.close();
+    else await this.#read(bytes, null, () => {});
+  }
+
+  /** The replies that have not been read are lost. */
+  close(): void {
+    if (this.#controller.signal.aborted) return;
+    this.#controller.abort();
+    this.#cancelKeeping();
+    this.#unread = EMPTY;
+    if (this.#offset < this.#bytes) void this.#ask(STREAM_ACTION.close, new AbortController());
+  }
+
+  async #read(bytes: number, sink: ReplySink | null, write: (chunk: Uint8Array) => void): Promise<boolean> {
+    for (let left = bytes; left > 0; ) {
+      if (this.#controller.signal.aborted) return false;
+      const reserved = this.#unread.length > 0 ? 0 : Math.min(REPLY_CHUNK_BYTES, this.#bytes - this.#offset);
+      if (reserved > 0 && (sink === null || (await sink.whenReady(reserved)))) await this.#fetch();
+      const chunk = this.#take(left);
+      left -= chunk.length;
+      if (chunk.length > 0) write(chunk);
+      else this.close();
+      sink?.written(reserved);
+    }
+    return true;
+  }
+
+  #take(bytesMax: number): Uint8Array {
+    const unread = this.#unread;
+    this.#unread = bytesMax < unread.length ? unread.subarray(bytesMax) : EMPTY;
+    return unread.subarray(0, bytesMax);
+  }
+
+  async #fetch(): Promise<void> {
+    this.#unread = await this.#ask(STREAM_ACTION.fetch, this.#controller);
+    this.#offset += this.#unread.length;
+  }
+
+  /** Resolves to no bytes if the RPC fails. */
+  #ask(action: number, controller: AbortController): Promise<Uint8Array> {
+    const { ask, clock } = this.#options;
+    const onTimeout = (): void => (controller === this.#controller ? this.close() : controller.abort());
+    return ask(encodeStreamRequest(action, this.#stream, this.#offset), controller.signal)
+      .catch(() => EMPTY)
+      .finally(clock.after(TIMEOUT_MS, onTimeout));
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * The leader's side of replies that are too long for the response to a forwarding RPC. The response has only
+ * their sizes. Those of one client form a *reply stream*, which the forwarding node fetches chunk by chunk,
+ * as fast as that client reads (`reply-fetcher.ts`). Until then the stream counts in the memory for clients,
+ * like the output of a direct connection.
+ *
+ * ```
+ * request  := 255  action:u8  stream  offset       the messages of `codec.ts` never start with 255
+ * response := chunk                                empty if the stream is gone, or for another action
+ * ```
+ *
+ * A chunk ends between two encoded elements, or within the characters of a bulk string. The chunks are
+ * ordinary RPCs, so they take any way that forwarded requests take, and a slow client holds up no other.
+ */
+import { randomInt } from 'node:crypto';
+import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../../store/base/bytes.ts';
+import type { ClientMemory, MemoryHolder } from '../client-memory.ts';
+import type { Clock } from '../clock.ts';
+import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
+import { joinPieces, type Piece } from './piece-encoder.ts';
+
+/** A chunk ends at the first opportunity from this size on. */
+export const REPLY_CHUNK_BYTES: number = 1024 * 1024;
+/** A stream is dropped if the forwarding node has not asked for it for this long. */
+export const STREAM_IDLE_MS_MAX = 60_000;
+/** How long a node that stops waits for its streams to be fetched. */
+const DRAIN_MS_MAX = 3000;
+export const STREAM_ACTION = { fetch: 0, keep: 1, close: 2 } as const;
+const MARKER = 255;
+/** Ids are random, so that a restarted leader does not mistake a stream for one of its own. */
+const ID_MAX = 2 ** 48 - 1;
+const NOTHING = new Uint8Array(0);
+
+export function encodeStreamRequest(action: number, stream: number, offset: number): Uint8Array {
+  const writer = new ByteWriter(2 + 2 * VARINT_BYTES_MAX);
+  writer.byte(MARKER);
+  writer.byte(action);
+  writer.varint(stream);
+  writer.varint(offset);
+  return writer.view();
+}
+
+export function isStreamRequest(body: Uint8Array): boolean {
+  return body[0] === MARKER;
+}
+
+export interface ReplyStreamOptions {
+  readonly clock: Pick<Clock, 'after'>;
+  readonly memory: ClientMemory;
+  readonly warn: (message: string) => void;
+}
+
+export class ReplyStreams {
+  readonly #options: ReplyStreamOptions;
+  readonly #streams = new Map<number, ReplyStream>();
+  #onDrained: (() => void) | null = null;
+
+  constructor(options: ReplyStreamOptions) {
+    this.#options = options;
+  }
+
+  get size(): number {
+    return this.#streams.size;
+  }
+
+  open(): ReplyStream {
+    const stream: ReplyStream = new ReplyStream(this.#options, () => {
+      this.#streams.delete(stream.id);
+      if (this.size === 0) this.#onDrained?.();
+    });
+    this.#streams.set(stream.id, stream);
+    return stream;
+  }
+
+  respond(request: Uint8Array): Uint8Array {
+    const reader = new ByteReader(request.subarray(1));
+    const action = reader.byte('an action');
+    const stream = this.#streams.get(reader.varint('a stream'));
+    if (action === STREAM_ACTION.close) stream?.close();
+    else stream?.keep();
+    const isNext = action === STREAM_ACTION.fetch && stream?.progress === reader.varint('an offset');
+    return isNext ? stream.takeChunk() : NOTHING;
+  }
+
+  /** Gives the forwarding nodes some time to fetch their streams, and drops the rest. */
+  async drain(): Promise<void> {
+    if (this.size === 0) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#onDrained = resolve;
+    await promise.finally(this.#options.clock.after(DRAIN_MS_MAX, resolve));
+    for (const stream of this.#streams.values()) stream.close();
+  }
+}
+
+export class ReplyStream implements MemoryHolder {
+  readonly id: number = randomInt(ID_MAX);
+  readonly holds: string = 'replies that the client of a proxy does not read';
+  countedBytes = 0;
+  /** The bytes that were fetched. */
+  progress = 0;
+  readonly #options: ReplyStreamOptions;
+  readonly #onClose: () => void;
+  readonly #pieces: Piece[] = [];
+  /** The bytes of all pieces, of the strings among them, and of the strings that the store does not have. */
+  #bytes = 0;
+  #stringBytes = 0;
+  #ownStringBytes = 0;
+  #cancelExpiry: () => void;
+  #isClosed = false;
+
+  constructor(options: ReplyStreamOptions, onClose: () => void) {
+    this.#options = options;
+    this.#onClose = onClose;
+    this.#cancelExpiry = options.clock.after(STREAM_IDLE_MS_MAX, this.close);
+  }
+
+  get sharedBytes(): number {
+    return Math.max(0, this.#stringBytes - this.#ownStringBytes);
+  }
+
+  get heldBytes(): number {
+    return this.#bytes - this.sharedBytes;
+  }
+
+  /** Appends a reply of `bytes`. `allocatedBytes`: see `Replied`. */
+  add(pieces: readonly Piece[], bytes: number, allocatedBytes: number): void {
+    if (this.#isClosed) return;
+    for (const piece of pieces) {
+      this.#pieces.push(piece);
+      if (typeof piece === 'string') this.#stringBytes += piece.length;
+    }
+    this.#bytes += bytes;
+    this.#ownStringBytes = Math.min(this.#stringBytes, this.#ownStringBytes + allocatedBytes);
+    if (this.#bytes > OUTPUT_BYTES_MAX)
+      this.evict(
+        `more than ${OUTPUT_BYTES_MAX} bytes of replies to the client of a proxy are unread: closed`,
+      );
+    else this.#options.memory.count(this);
+  }
+
+  keep(): void {
+    this.#cancelExpiry();
+    this.#cancelExpiry = this.#options.clock.after(STREAM_IDLE_MS_MAX, this.close);
+  }
+
+  takeChunk(): Uint8Array {
+    const taken: Piece[] = [];
+    let bytes = 0;
+    while (bytes < REPLY_CHUNK_BYTES && this.#pieces.length > 0) {
+      let piece = this.#pieces.shift() as Piece;
+      if (typeof piece === 'string') {
+        const room = REPLY_CHUNK_BYTES - bytes;
+        if (piece.length > room) this.#pieces.unshift(piece.slice(room));
+        piece = piece.slice(0, room);
+        this.#stringBytes -= piece.length;
+      }
+      taken.push(piece);
+      bytes += piece.length;
+    }
+    this.progress += bytes;
+    this.#bytes -= bytes;
+    if (this.#bytes === 0) this.close();
+    else this.#options.memory.count(this);
+    return joinPieces(taken, bytes);
+  }
+
+  readonly close = (): void => {
+    this.#isClosed = true;
+    this.#cancelExpiry();
+    this.#pieces.length = this.#bytes = this.#stringBytes = 0;
+    this.#options.memory.count(this);
+    this.#onClose();
+  };
+
+  evict(message: string): void {
+    this.#options.warn(message);
+    this.close();
+  }
+
+  reject(): boolean {
+    return false;
+  }
+
+  retryRead(): void {}
+}
