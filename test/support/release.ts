@@ -71,7 +71,9 @@ export class PreviousRelease {
     await mkdir(directory, { mode: 0o700 });
     const archive = join(directory, 'release.tar');
     try {
-      const take = ['archive', '--output', archive, release.commit, 'src', 'package.json', 'docs/*api.md'];
+      // `kvorum init` takes its templates from `deploy`, which the first release does not have.
+      const paths = ['src', 'package.json', 'docs/*api.md', ...(release === RELEASES[0] ? [] : ['deploy'])];
+      const take = ['archive', '--output', archive, release.commit, ...paths];
       // The clone may be shallow.
       await git(take).catch(() => git(['fetch', '--quiet', '--unshallow']).then(() => git(take)));
       await run('tar', ['-xf', archive, '-C', directory]);

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
 import { type Group, Source } from '../../differential/group.ts';
-import { Cluster, type NodeProcess, request } from '../../support/nodes/cluster.ts';
+import { Cluster, nodeIdOf, type NodeProcess, request } from '../../support/nodes/cluster.ts';
 import { Workload } from '../../support/nodes/workload.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
 import { compare, differences } from '../replicas/digests.ts';
@@ -110,7 +110,8 @@ async function expectFinalizeRejected(cluster: Cluster, old: readonly NodeProces
   const leads = await cluster.leader();
   const { status, text } = await requestFinalize(cluster);
   const known = !old.includes(leads);
-  const names = old.some(({ id }) => text.includes(`${id} (older release)`));
+  const named = Array.from(text.matchAll(/([\w-]+) \(older release\)/g), ([, id = '']) => nodeIdOf(id));
+  const names = old.some(({ id }) => named.includes(id));
   // For an old leader, the cluster already has the newest version.
   if (known ? status !== 409 || !names : status !== 404 && status !== 200)
     throw new Error(
