@@ -27,11 +27,16 @@ export function suiteCluster(size: number, args?: readonly string[]): Cluster {
   return shareInSuite(new Cluster(args), size);
 }
 
-/** Starts three nodes from the files of `kvorum init` for this test. */
-export function startInstalled(args?: readonly string[], main?: string): Promise<InstalledCluster> {
+/** Like {@link emptyCluster}, from the files of `kvorum init`. */
+export function emptyInstalled(args?: readonly string[], main?: string): InstalledCluster {
   const cluster = new InstalledCluster(args, main);
   onTestFinished(() => cluster.stop());
-  return cluster.bootstrap();
+  return cluster;
+}
+
+/** Starts three nodes from the files of `kvorum init` for this test. */
+export function startInstalled(args?: readonly string[], main?: string): Promise<InstalledCluster> {
+  return emptyInstalled(args, main).bootstrap();
 }
 
 /** Like {@link suiteCluster}, from the files of `kvorum init`. */

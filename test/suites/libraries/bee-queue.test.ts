@@ -2,18 +2,19 @@
 import BeeQueue from 'bee-queue';
 import { expect, onTestFinished, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
-import { suiteCluster } from '../../support/resources.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
+import { suiteInstalled } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { CONCURRENCY, JobLog, JOBS } from './jobs.ts';
 
 const TIMEOUT_MS = 60_000;
 
-const cluster = suiteCluster(3, ['--proxy', '--unknown-outcome', 'disconnect']);
+const cluster = suiteInstalled();
 
 /** Returns a queue as one process uses it, through one node. */
 async function queueOf<Data>(name: string, { port }: NodeProcess): Promise<BeeQueue<Data>> {
   const queue = new BeeQueue<Data>(name, {
-    redis: { host: '127.0.0.1', port, retry_strategy: () => 50 },
+    redis: { host: '127.0.0.1', port, ...loginOf(cluster), retry_strategy: () => 50 },
     activateDelayedJobs: true,
     delayedDebounce: 20,
     stallInterval: 1_000,

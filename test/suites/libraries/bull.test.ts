@@ -5,7 +5,9 @@
 import Bull from 'bull';
 import { Cluster as ClusterClient, Redis } from 'ioredis';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { suiteCluster } from '../../support/resources.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
+import { REDIRECTING } from '../../support/nodes/installed.ts';
+import { suiteInstalled } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { CONCURRENCY, JobLog, JOBS } from './jobs.ts';
 
@@ -14,20 +16,20 @@ const TIMEOUT_MS = 60_000;
 const ways = [
   {
     name: 'non-cluster clients of proxy nodes',
-    args: ['--proxy', '--unknown-outcome', 'disconnect'],
+    args: [],
     clustered: false,
   },
-  { name: 'cluster clients', args: ['--unknown-outcome', 'disconnect'], clustered: true },
+  { name: 'cluster clients', args: [...REDIRECTING, '--unknown-outcome', 'disconnect'], clustered: true },
 ] as const;
 
 describe.each(ways)('$name', ({ args, clustered }) => {
-  const cluster = suiteCluster(3, args);
+  const cluster = suiteInstalled(args);
 
   /**
    * Bull needs three kinds of connections: for commands, for subscriptions, and one for each blocked worker.
    */
   function connect(port: number): Redis | ClusterClient {
-    const settings = { maxRetriesPerRequest: null, enableReadyCheck: false };
+    const settings = { ...loginOf(cluster), maxRetriesPerRequest: null, enableReadyCheck: false };
     const nodes = cluster.nodes.map((node) => ({ host: '127.0.0.1', port: node.port }));
     const client = clustered
       ? new ClusterClient(nodes, {

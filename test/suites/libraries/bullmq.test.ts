@@ -5,8 +5,9 @@
 import { FlowProducer, type Job, Queue, QueueEvents, type QueueOptions, Worker } from 'bullmq';
 import { Cluster as ClusterClient, Redis } from 'ioredis';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import type { Cluster } from '../../support/nodes/cluster.ts';
-import { disconnectAfterTest, suiteCluster } from '../../support/resources.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
+import { type InstalledCluster, REDIRECTING } from '../../support/nodes/installed.ts';
+import { disconnectAfterTest, suiteInstalled } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { CONCURRENCY, JobLog, JOBS } from './jobs.ts';
 
@@ -16,35 +17,39 @@ interface ClientSetup {
   readonly name: string;
   readonly args: readonly string[];
   /** Returns a separate connection for the n-th part of an application. */
-  readonly connect: (cluster: Cluster, nth: number) => Promise<Redis | ClusterClient>;
+  readonly connect: (cluster: InstalledCluster, nth: number) => Promise<Redis | ClusterClient>;
 }
 
 const ways: readonly ClientSetup[] = [
   {
     name: 'non-cluster clients of proxy nodes',
-    args: ['--proxy', '--unknown-outcome', 'disconnect'],
+    args: [],
     async connect(cluster, nth) {
       const followers = await cluster.followers();
       const { port } = followers[nth % followers.length]!;
-      return new Redis(port, '127.0.0.1', { maxRetriesPerRequest: null, retryStrategy: () => 50 });
+      return new Redis(port, '127.0.0.1', {
+        ...loginOf(cluster),
+        maxRetriesPerRequest: null,
+        retryStrategy: () => 50,
+      });
     },
   },
   {
     name: 'cluster clients',
-    args: ['--unknown-outcome', 'disconnect'],
+    args: [...REDIRECTING, '--unknown-outcome', 'disconnect'],
     async connect(cluster) {
       const nodes = cluster.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
       return new ClusterClient(nodes, {
         clusterRetryStrategy: () => 50,
         retryDelayOnClusterDown: 50,
-        redisOptions: { maxRetriesPerRequest: null },
+        redisOptions: { ...loginOf(cluster), maxRetriesPerRequest: null },
       });
     },
   },
 ];
 
 describe.each(ways)('$name', ({ args, connect }) => {
-  const cluster = suiteCluster(3, args);
+  const cluster = suiteInstalled(args);
 
   interface Closable {
     close(): Promise<unknown>;

@@ -11,11 +11,12 @@ import session from 'express-session';
 import { createClient } from 'redis';
 import { expect, onTestFinished, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
-import { suiteCluster } from '../../support/resources.ts';
+import { nodeRedisLoginOf } from '../../support/nodes/credentials.ts';
+import { suiteInstalled } from '../../support/resources.ts';
 
 const HOUR_S = 3600;
 
-const cluster = suiteCluster(3, ['--proxy']);
+const cluster = suiteInstalled();
 
 interface Shop {
   readonly url: string;
@@ -25,7 +26,7 @@ interface Shop {
 
 /** Starts a web server with a basket per visitor. Its sessions are stored through this node. */
 async function openShop(node: NodeProcess): Promise<Shop> {
-  const client = createClient({ socket: { port: node.port, reconnectStrategy: () => 50 } });
+  const client = createClient(nodeRedisLoginOf(node, { port: node.port, reconnectStrategy: () => 50 }));
   client.on('error', () => {});
   await client.connect();
   const store = new RedisStore({ client, prefix: 'shop:' });
@@ -99,7 +100,7 @@ test('sessions have a TTL, and can be counted, listed and cleared', async () => 
   expect(await shop.store.length()).toBe(120);
   const all = (await shop.store.all()) as { readonly basket: readonly string[] }[];
   expect(new Set(all.map(({ basket }) => basket[0])).size).toBe(120);
-  const client = await createClient({ socket: { port: node.port } }).connect();
+  const client = await createClient(nodeRedisLoginOf(node, { port: node.port })).connect();
   const [id] = (await shop.store.ids()) as string[];
   const left = await client.ttl(`shop:${id}`);
   client.destroy();

@@ -1,10 +1,11 @@
 """`frameworks.py django|celery PORT`: uses the framework with the databases of its guides. Prints what it saw."""
 
 import json
+import os
 import sys
 
 framework, port = sys.argv[1:]
-URL = f"redis://127.0.0.1:{port}"
+URL = f"rediss://:{os.environ['KVORUM_PASSWORD']}@127.0.0.1:{port}"
 
 
 def django():
@@ -29,7 +30,7 @@ def celery():
     from celery import Celery, chord
     from celery.contrib.testing.worker import start_worker
 
-    app = Celery("frameworks", broker=f"{URL}/0", backend=f"{URL}/1")
+    app = Celery("frameworks", broker=f"{URL}/0?ssl_cert_reqs=required", backend=f"{URL}/1?ssl_cert_reqs=required")
 
     @app.task(name="total")
     def total(numbers):

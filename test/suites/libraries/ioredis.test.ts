@@ -4,42 +4,44 @@
  */
 import { Cluster as ClusterClient, Redis } from 'ioredis';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import type { Cluster } from '../../support/nodes/cluster.ts';
-import { disconnectAfterTest, suiteCluster } from '../../support/resources.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
+import { type InstalledCluster, REDIRECTING } from '../../support/nodes/installed.ts';
+import { disconnectAfterTest, ioredisOf, startInstalled, suiteInstalled } from '../../support/resources.ts';
 import { countThroughFailover } from './counting.ts';
 
 /** A way to connect an application to a cluster of three nodes. */
 interface ClientSetup {
   readonly name: string;
   readonly args: readonly string[];
-  readonly connect: (cluster: Cluster) => Promise<Redis | ClusterClient>;
+  readonly connect: (cluster: InstalledCluster) => Promise<Redis | ClusterClient>;
 }
 
 const ways: readonly ClientSetup[] = [
   {
     name: 'a non-cluster client of a proxy follower',
-    args: ['--proxy'],
+    args: [],
     async connect(cluster) {
       const { port } = await cluster.follower();
-      return new Redis(port, '127.0.0.1', { retryStrategy: () => 50 });
+      return new Redis(port, '127.0.0.1', { ...loginOf(cluster), retryStrategy: () => 50 });
     },
   },
   {
     name: 'a cluster client',
-    args: [],
+    args: REDIRECTING,
     async connect(cluster) {
       const { port } = await cluster.follower();
       return new ClusterClient([{ host: '127.0.0.1', port }], {
         clusterRetryStrategy: () => 50,
         retryDelayOnClusterDown: 50,
         maxRedirections: 100,
+        redisOptions: loginOf(cluster),
       });
     },
   },
 ];
 
 describe.each(ways)('$name', ({ args, connect }) => {
-  const cluster = suiteCluster(3, args);
+  const cluster = suiteInstalled(args);
 
   /** Returns a separate client, as a service has for each purpose. */
   async function client(): Promise<Redis | ClusterClient> {
@@ -160,7 +162,7 @@ describe.each(ways)('$name', ({ args, connect }) => {
     const redis = await client();
     await redis.set('stock', 1);
     const port = redis instanceof ClusterClient ? (await cluster.leader()).port : redis.options.port;
-    const [one, other] = [new Redis(port!), new Redis(port!)];
+    const [one, other] = [new Redis(port!, loginOf(cluster)), new Redis(port!, loginOf(cluster))];
     onTestFinished(() => [one, other].forEach((each) => each.disconnect()));
     await Promise.all([one.watch('stock'), other.watch('stock')]);
     const outcomes = [await one.multi().decr('stock').exec(), await other.multi().decr('stock').exec()];
@@ -169,8 +171,12 @@ describe.each(ways)('$name', ({ args, connect }) => {
   });
 
   test('increments continue when the leader is killed, and no acknowledged one is lost', async () => {
-    const redis = await client();
-
-    await countThroughFailover(cluster, redis, { retries: redis instanceof ClusterClient });
+    // ioredis resends a command whose connection the node has closed because its outcome is unknown.
+    await countThroughFailover(cluster, await client(), { retries: true });
   });
+});
+
+test('a non-cluster client counts nothing twice if nodes report unknown outcomes as errors', async () => {
+  const cluster = await startInstalled(['--unknown-outcome', 'error']);
+  await countThroughFailover(cluster, ioredisOf(await cluster.follower()), { retries: false });
 });

@@ -1,23 +1,26 @@
 /** Keyv with @keyv/redis: a cache for all JSON values, with TTLs and namespaces. */
 import KeyvRedis, { Keyv } from '@keyv/redis';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { suiteCluster } from '../../support/resources.ts';
+import { nodeRedisLoginOf } from '../../support/nodes/credentials.ts';
+import { REDIRECTING } from '../../support/nodes/installed.ts';
+import { suiteInstalled } from '../../support/resources.ts';
 
 const TTL_MS = 50;
 const LONG_MS = 3_600_000;
 const TIMEOUT_MS = 20_000;
 
 const ways = [
-  { name: 'a non-cluster client of a proxy node', args: ['--proxy'], clustered: false },
-  { name: 'a cluster client', args: [], clustered: true },
+  { name: 'a non-cluster client of a proxy node', args: [], clustered: false },
+  { name: 'a cluster client', args: REDIRECTING, clustered: true },
 ] as const;
 
 describe.each(ways)('$name', ({ args, clustered }) => {
-  const cluster = suiteCluster(3, args);
+  const cluster = suiteInstalled(args);
 
   async function cacheOf(namespace: string): Promise<Keyv> {
-    const url = `redis://127.0.0.1:${(await cluster.follower()).port}`;
-    const store = new KeyvRedis(clustered ? { rootNodes: [{ url }] } : url);
+    const url = `rediss://127.0.0.1:${(await cluster.follower()).port}`;
+    const login = nodeRedisLoginOf(cluster, {});
+    const store = new KeyvRedis(clustered ? { rootNodes: [{ url }], defaults: login } : { url, ...login });
     const cache = new Keyv(store, { namespace, useKeyPrefix: false, throwOnErrors: true });
     cache.on('error', () => {});
     onTestFinished(() => cache.disconnect());

@@ -5,7 +5,7 @@ foreach (['Cache', 'Container', 'Events', 'Queue', 'Redis'] as $part) require_on
 use Illuminate\Cache\{RateLimiter, RedisStore, Repository};
 
 $app = new Illuminate\Container\Container();
-$server = ['host' => '127.0.0.1', 'port' => $argv[1], 'password' => null];
+$server = ['scheme' => 'tls', 'host' => '127.0.0.1', 'port' => $argv[1], 'password' => getenv('KVORUM_PASSWORD')];
 $redis = new Illuminate\Redis\RedisManager($app, 'phpredis', [
     'options' => ['cluster' => 'redis', 'prefix' => 'laravel_database_'],
     'default' => $server + ['database' => '0'],

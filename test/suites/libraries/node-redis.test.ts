@@ -11,37 +11,41 @@ import {
   RESP_TYPES,
 } from 'redis';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { suiteCluster } from '../../support/resources.ts';
+import { nodeRedisLoginOf } from '../../support/nodes/credentials.ts';
+import { REDIRECTING } from '../../support/nodes/installed.ts';
+import { suiteInstalled } from '../../support/resources.ts';
+import type { Address } from '../../support/resp-client.ts';
 import { countThroughFailover } from './counting.ts';
 
 const reconnectStrategy = (): number => 50;
+const optionsOf = (node: Address) => nodeRedisLoginOf(node, { port: node.port, reconnectStrategy });
 
 // A client's type includes those of all its modules and options, so it is best left to inference.
 // oxlint-disable-next-line typescript/explicit-function-return-type
-async function plainClient(port: number, RESP: 2 | 3) {
-  const client = createClient({ socket: { port, reconnectStrategy }, RESP });
+async function plainClient(node: Address, RESP: 2 | 3) {
+  const client = createClient({ ...optionsOf(node), RESP });
   client.on('error', () => {});
   onTestFinished(() => client.destroy());
   return client.connect();
 }
 
 describe('a non-cluster client of a proxy follower', () => {
-  const cluster = suiteCluster(3, ['--proxy']);
-  let port: number;
+  const cluster = suiteInstalled();
+  let node: Address;
 
   beforeAll(async () => {
-    ({ port } = await cluster.follower());
+    node = await cluster.follower();
   });
 
   describe.each([2, 3] as const)('RESP%i', (RESP) => {
     beforeAll(async () => {
-      const client = await createClient({ socket: { port } }).connect();
+      const client = await createClient(optionsOf(node)).connect();
       await client.flushAll();
       client.destroy();
     });
 
     test('hashes, binary strings, lists, sorted sets and sets work', async () => {
-      const redis = await plainClient(port, RESP);
+      const redis = await plainClient(node, RESP);
       await redis.hSet('user:1', { name: 'Zoë', city: 'Łódź' });
       expect(await redis.hIncrBy('user:1', 'visits', 2)).toBe(2);
       expect({ ...(await redis.hGetAll('user:1')) }).toEqual({ name: 'Zoë', city: 'Łódź', visits: '2' });
@@ -64,7 +68,7 @@ describe('a non-cluster client of a proxy follower', () => {
     });
 
     test('transactions succeed, abort when a watched key changes, and report errors per command', async () => {
-      const [redis, other] = [await plainClient(port, RESP), await plainClient(port, RESP)];
+      const [redis, other] = [await plainClient(node, RESP), await plainClient(node, RESP)];
       expect(await redis.multi().incr('n').incr('n').get('n').exec()).toEqual([1, 2, '2']);
       await redis.watch('n');
       await other.incr('n');
@@ -84,7 +88,7 @@ describe('a non-cluster client of a proxy follower', () => {
         },
         transformReply: (reply: unknown) => reply as number,
       });
-      const client = createClient({ socket: { port }, RESP, scripts: { addTwice: script } });
+      const client = createClient({ ...optionsOf(node), RESP, scripts: { addTwice: script } });
       onTestFinished(() => client.destroy());
       await client.connect();
       expect(await client.addTwice('twice', 4)).toBe(8);
@@ -97,7 +101,7 @@ describe('a non-cluster client of a proxy follower', () => {
     });
 
     test('a scan finds all matching keys', async () => {
-      const redis = await plainClient(port, RESP);
+      const redis = await plainClient(node, RESP);
       await Promise.all(Array.from({ length: 500 }, (_, at) => redis.set(`scanned ${at}`, 'x')));
       const found = new Set<string>();
       for await (const keys of redis.scanIterator({ MATCH: 'scanned *', COUNT: 100 }))
@@ -106,7 +110,7 @@ describe('a non-cluster client of a proxy follower', () => {
     });
 
     test('subscribers receive messages by channel, by pattern and by shard channel', async () => {
-      const [subscriber, publisher] = [await plainClient(port, RESP), await plainClient(port, RESP)];
+      const [subscriber, publisher] = [await plainClient(node, RESP), await plainClient(node, RESP)];
       const received: string[] = [];
       const listener = (message: string, channel: string): number => received.push(`${channel} ${message}`);
       await subscriber.subscribe(['news', 'weather'], listener);
@@ -123,7 +127,7 @@ describe('a non-cluster client of a proxy follower', () => {
     });
 
     test('BLPOP and XREADGROUP block until an element arrives', async () => {
-      const [worker, producer] = [await plainClient(port, RESP), await plainClient(port, RESP)];
+      const [worker, producer] = [await plainClient(node, RESP), await plainClient(node, RESP)];
       const work = worker.blPop(['urgent', 'usual'], 0);
       await producer.rPush('usual', 'sweep');
       expect(await work).toEqual({ key: 'usual', element: 'sweep' });
@@ -141,10 +145,10 @@ describe('a non-cluster client of a proxy follower', () => {
 
   test('the client-side cache is invalidated when a key is changed through another node', async () => {
     const cache = new BasicClientSideCache();
-    const reader = createClient({ socket: { port }, RESP: 3, clientSideCache: cache });
+    const reader = createClient({ ...optionsOf(node), RESP: 3, clientSideCache: cache });
     onTestFinished(() => reader.destroy());
     await reader.connect();
-    const writer = await plainClient((await cluster.leader()).port, 3);
+    const writer = await plainClient(await cluster.leader(), 3);
     await writer.set('price', 1);
     for (let round = 0; round < 10; round += 1) expect(await reader.get('price')).toBe('1');
     // The follower may have applied the first write only after the leader had already returned its value. The
@@ -157,20 +161,20 @@ describe('a non-cluster client of a proxy follower', () => {
   });
 
   test('increments continue when the leader is killed, and no acknowledged one is lost', async () => {
-    await countThroughFailover(cluster, await plainClient(port, 3), { retries: false });
+    await countThroughFailover(cluster, await plainClient(node, 3), { retries: false });
   });
 });
 
 describe('a cluster client', () => {
-  const cluster = suiteCluster(3);
+  const cluster = suiteInstalled(REDIRECTING);
 
   // oxlint-disable-next-line typescript/explicit-function-return-type
   async function clusterClient() {
     const client = createCluster({
-      rootNodes: cluster.nodes.map(({ port }) => ({ url: `redis://127.0.0.1:${port}` })),
+      rootNodes: cluster.nodes.map(({ port }) => ({ url: `rediss://127.0.0.1:${port}` })),
       useReplicas: true,
       topologyRefreshOnReconnectionAttemptStrategy: 100,
-      defaults: { socket: { reconnectStrategy } },
+      defaults: nodeRedisLoginOf(cluster, { reconnectStrategy }),
     });
     client.on('error', () => {});
     onTestFinished(() => client.destroy());

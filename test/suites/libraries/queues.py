@@ -1,5 +1,6 @@
 """Celery and RQ: `queues.py celery|rq PORT` runs a worker, `queues.py celery|rq PORT FILE JOB` adds a job, which writes a line into the file."""
 
+import os
 import sys
 
 import redis
@@ -7,16 +8,18 @@ from redis.backoff import ExponentialBackoff
 from redis.exceptions import ConnectionError, TimeoutError
 from redis.retry import Retry
 
+PASSWORD = os.environ["KVORUM_PASSWORD"]
+
 
 def write(file, job):
     with open(file, "a") as lines:
         lines.write(f"{job}\n")
 
 
-def client(port, host="localhost"):
+def client(port, host="localhost", password=PASSWORD):
     # Without retries, an RQ worker exits when its connection breaks, unless the worker was waiting for a job.
     retry = Retry(ExponentialBackoff(cap=1, base=0.05), 30)
-    return redis.Redis(host, port, retry=retry, retry_on_error=[OSError, ConnectionError, TimeoutError])
+    return redis.Redis(host, port, password=password, ssl=True, retry=retry, retry_on_error=[OSError, ConnectionError, TimeoutError])
 
 
 def rq(port, *job):
@@ -32,7 +35,7 @@ def rq(port, *job):
 def celery(port, *job):
     from celery import Celery
 
-    app = Celery("queues", broker=f"redis://127.0.0.1:{port}/2")
+    app = Celery("queues", broker=f"rediss://:{PASSWORD}@127.0.0.1:{port}/2?ssl_cert_reqs=required")
     app.task(write, name="write")
     if job:
         app.send_task("write", job, retry=True)

@@ -2,8 +2,9 @@
 require 'sidekiq'
 
 PORT = ENV['KVORUM_TEST_PORT'] || ARGV[0]
-Sidekiq.configure_server { |config| config.redis = { url: "redis://127.0.0.1:#{PORT}/0" } }
-Sidekiq.configure_client { |config| config.redis = { url: "redis://127.0.0.1:#{PORT}/0" } }
+URL = "rediss://:#{ENV['KVORUM_PASSWORD']}@127.0.0.1:#{PORT}/0"
+Sidekiq.configure_server { |config| config.redis = { url: URL } }
+Sidekiq.configure_client { |config| config.redis = { url: URL } }
 
 class Write
   include Sidekiq::Worker

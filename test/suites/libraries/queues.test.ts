@@ -8,7 +8,8 @@ import { join, resolve } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { present, PYTHON } from '../../support/tools.ts';
 import { run } from '../../support/processes.ts';
-import { folder, startCluster } from '../../support/resources.ts';
+import { environmentOf } from '../../support/nodes/credentials.ts';
+import { folder, startInstalled } from '../../support/resources.ts';
 
 const RUBY = '/usr/bin/ruby';
 const [pythonProgram, rubyProgram] = ['queues.py', 'queues.rb'].map((file) =>
@@ -43,19 +44,19 @@ const queues = [
 for (const { name, installed, worker, adder } of queues) {
   test.skipIf(!installed)(name, async () => {
     const file = join(folder(), 'done');
-    const cluster = await startCluster(3, ['--proxy', '--unknown-outcome', 'disconnect']);
+    const cluster = await startInstalled();
     const node = await cluster.follower();
 
     const [program, ...args] = worker;
     const child = spawn(program, name === 'Sidekiq' ? args : [...args, `${node.port}`], {
-      env: { ...process.env, KVORUM_TEST_PORT: `${node.port}`, C_FORCE_ROOT: '1' },
+      env: { ...environmentOf(node), KVORUM_TEST_PORT: `${node.port}`, C_FORCE_ROOT: '1' },
       stdio: 'ignore',
     });
     onTestFinished(() => void child.kill('SIGKILL'));
     const done: string[] = [];
     const runJob = async (job: string): Promise<void> => {
       const [program, ...args] = adder;
-      await run(program, [...args, `${node.port}`, file, job]);
+      await run(program, [...args, `${node.port}`, file, job], { env: environmentOf(node) });
       done.push(job);
       const lines = (): string[] => readFileSync(file, { encoding: 'utf8', flag: 'a+' }).split('\n');
       await expect.poll(lines, { timeout: 20_000 }).toEqual([...done, '']);

@@ -3,16 +3,18 @@ import { Cluster as ClusterClient, Redis } from 'ioredis';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { createClient } from 'redis';
 import { expect, onTestFinished, test } from 'vitest';
-import { disconnectAfterTest, suiteCluster } from '../../support/resources.ts';
+import { loginOf, nodeRedisLoginOf } from '../../support/nodes/credentials.ts';
+import { REDIRECTING } from '../../support/nodes/installed.ts';
+import { disconnectAfterTest, suiteInstalled } from '../../support/resources.ts';
 
 /** Long enough that no window ends during a test. */
 const DURATION_S = 3600;
 
 // A leader that gets no CPU for an election timeout is replaced, and forwarded requests get -UNKNOWN.
-const cluster = suiteCluster(3, ['--proxy', '--heartbeat', '500']);
+const cluster = suiteInstalled([...REDIRECTING, '--proxy', '--heartbeat', '500']);
 
 function plainClient(port: number): Redis {
-  return disconnectAfterTest(new Redis(port, '127.0.0.1', { retryStrategy: () => 50 }));
+  return disconnectAfterTest(new Redis(port, '127.0.0.1', { ...loginOf(cluster), retryStrategy: () => 50 }));
 }
 
 interface Outcome {
@@ -45,10 +47,12 @@ test('concurrent requests through three different clients are allowed exactly up
   const points = 100;
   const options = { points, duration: DURATION_S };
   const [one, two, three] = cluster.nodes.map(({ port }) => port) as [number, number, number];
-  const nodeRedis = createClient({ url: `redis://127.0.0.1:${two}` });
+  const nodeRedis = createClient(nodeRedisLoginOf(cluster, { port: two }));
   onTestFinished(() => nodeRedis.destroy());
   await nodeRedis.connect();
-  const clustered = new ClusterClient([{ host: '127.0.0.1', port: three }]);
+  const clustered = new ClusterClient([{ host: '127.0.0.1', port: three }], {
+    redisOptions: loginOf(cluster),
+  });
   onTestFinished(() => clustered.disconnect());
   const limiters = [
     new RateLimiterRedis({ ...options, storeClient: plainClient(one) }),

@@ -6,20 +6,24 @@ import { resolve } from 'node:path';
 import { expect, test } from 'vitest';
 import { hasPythonModule, PYTHON } from '../../support/tools.ts';
 import { hasExited, Program } from '../../support/processes.ts';
-import { startCluster, stopAfterTest } from '../../support/resources.ts';
+import { environmentOf } from '../../support/nodes/credentials.ts';
+import { REDIRECTING } from '../../support/nodes/installed.ts';
+import { startInstalled, stopAfterTest } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 
 const PROGRAM = resolve(import.meta.dirname, 'redis_py.py');
 
 const ways = [
-  { name: 'a non-cluster client of a proxy node', mode: 'plain', args: ['--proxy'] },
-  { name: 'a cluster client', mode: 'cluster', args: [] },
+  { name: 'a non-cluster client of a proxy node', mode: 'plain', args: [] },
+  { name: 'a cluster client', mode: 'cluster', args: REDIRECTING },
 ] as const;
 
 test.runIf(hasPythonModule('redis')).each(ways)('redis-py works as $name', async ({ mode, args }) => {
-  const cluster = await startCluster(3, args);
+  const cluster = await startInstalled(args);
   const ports = (await cluster.followers()).map(({ port }) => `${port}`);
-  const program = stopAfterTest(new Program(PYTHON, [PROGRAM, mode, ...ports]));
+  const program = stopAfterTest(
+    new Program(PYTHON, [PROGRAM, mode, ...ports], { env: environmentOf(cluster) }),
+  );
   await until(
     'a quarter of the increments',
     () => program.out.includes('counted 50') || hasExited(program.child),

@@ -4,6 +4,7 @@ It prints `counted <n>` as it counts, so that the test knows when to kill the le
 """
 
 import logging
+import os
 import sys
 import threading
 import time
@@ -16,13 +17,14 @@ logging.disable(logging.CRITICAL)
 
 PATIENCE_S = 60
 COUNT = 200
+OPTIONS = {"password": os.environ["KVORUM_PASSWORD"], "ssl": True, "decode_responses": True}
 
 
 def connect(mode, ports):
     if mode == "cluster":
         nodes = [ClusterNode("127.0.0.1", port) for port in ports]
-        return RedisCluster(startup_nodes=nodes, decode_responses=True)
-    return redis.Redis(port=ports[0], decode_responses=True)
+        return RedisCluster(startup_nodes=nodes, **OPTIONS)
+    return redis.Redis(port=ports[0], **OPTIONS)
 
 
 def expect(found, wanted):

@@ -4,7 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { expect, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
-import { disconnectAfterTest, suiteCluster } from '../../support/resources.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
+import { disconnectAfterTest, suiteInstalled } from '../../support/resources.ts';
 
 /** The subset of redlock that is used here. The package's `exports` do not expose its types. */
 interface Lock {
@@ -30,14 +31,16 @@ const WORK_MS = 5;
 const CONTENDERS = 5;
 const TURNS = 8;
 
-const cluster = suiteCluster(3, ['--proxy']);
+const cluster = suiteInstalled();
 
 /**
  * Returns a lock manager that uses the cluster through this node. The cluster counts as a single Redlock
  * instance, and is at least as safe as several independent Redis servers.
  */
 function locksOn({ port }: NodeProcess, retryCount: number): Locks {
-  const client = disconnectAfterTest(new Redis(port, '127.0.0.1', { retryStrategy: () => 50 }));
+  const client = disconnectAfterTest(
+    new Redis(port, '127.0.0.1', { ...loginOf(cluster), retryStrategy: () => 50 }),
+  );
   const locks = new Redlock([client], { retryCount, retryDelay: 20, retryJitter: 20 });
   locks.on('error', () => {});
   return locks;

@@ -6,12 +6,13 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { createAdapter as createStreamsAdapter } from '@socket.io/redis-streams-adapter';
-import { Cluster as ClusterClient, Redis } from 'ioredis';
+import { Cluster as ClusterClient, type Redis } from 'ioredis';
 import { Server } from 'socket.io';
 import { io, type Socket } from 'socket.io-client';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
-import { disconnectAfterTest, suiteCluster } from '../../support/resources.ts';
+import { REDIRECTING } from '../../support/nodes/installed.ts';
+import { disconnectAfterTest, ioredisClusterOf, ioredisOf, suiteInstalled } from '../../support/resources.ts';
 
 const TIMEOUT_MS = 20_000;
 
@@ -28,17 +29,15 @@ function duplicate(client: Client): Client {
   return disconnectAfterTest(client instanceof ClusterClient ? client.duplicate() : client.duplicate());
 }
 
-const cluster = suiteCluster(3, ['--proxy']);
+const cluster = suiteInstalled();
+const redirecting = suiteInstalled(REDIRECTING);
 
 function clusterClient(): Client {
-  const nodes = cluster.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
-  return disconnectAfterTest(
-    new ClusterClient(nodes, { clusterRetryStrategy: () => 50, shardedSubscribers: true }),
-  );
+  return ioredisClusterOf(redirecting.nodes, { clusterRetryStrategy: () => 50, shardedSubscribers: true });
 }
 
-function plainClient({ port }: NodeProcess): Client {
-  return disconnectAfterTest(new Redis(port, '127.0.0.1', { retryStrategy: () => 50 }));
+function plainClient(node: NodeProcess): Client {
+  return ioredisOf(node, { retryStrategy: () => 50 });
 }
 
 interface Chat {
@@ -109,12 +108,25 @@ describe.each(adapters)('over %s', (_name, makeAdapter) => {
       )
       .toBe(true);
     await cluster.launch(killed);
-    // The clients of the next test fetch the node list only once, so all nodes must be connected first.
     await cluster.connected();
     expect(cy.received).toEqual([]);
   });
 
-  test("servers discover each other and each other's sockets", async () => {
+  test('servers at three different nodes each find the sockets of all', async () => {
+    const chats = await Promise.all(cluster.nodes.map((node) => openChat(makeAdapter(plainClient(node)))));
+    const people = await Promise.all(chats.map((chat) => enter(chat, 'tea')));
+    for (const { server } of chats)
+      await expect.poll(() => server.of('/').adapter.serverCount(), { timeout: TIMEOUT_MS }).toBe(3);
+    for (const { server } of chats) {
+      const found = await server.in('tea').fetchSockets();
+      expect(new Set(found.map(({ id }) => id))).toEqual(new Set(people.map(({ socket }) => socket.id)));
+      expect(await server.serverSideEmitWithAck('count')).toEqual([1, 1]);
+    }
+  });
+
+  test("servers with cluster clients discover each other and each other's sockets", async () => {
+    // The clients fetch the node list only once.
+    await redirecting.connected();
     const chat = await openChat(makeAdapter(clusterClient()));
     const otherChat = await openChat(makeAdapter(clusterClient()));
     await enter(chat, 'tea');

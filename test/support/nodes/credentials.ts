@@ -28,11 +28,12 @@ export function nodeRedisLoginOf<const Socket extends object>(
   return { password: credentials.password, socket: { ...socket, tls: true, ca: credentials.ca } };
 }
 
-/** Returns the environment for the `kvorum` command, and for the clients in other languages. */
+/** Returns the environment for the `kvorum` command, and for client programs that use OpenSSL. */
 export function environmentOf({ credentials }: Secured): NodeJS.ProcessEnv {
   if (credentials === undefined) return process.env;
   return {
     ...process.env,
+    SSL_CERT_FILE: credentials.caFile,
     KVORUM_TLS_CA: credentials.caFile,
     KVORUM_PASSWORD: credentials.password,
     KVORUM_CLUSTER_SECRET: credentials.secret,

@@ -1,6 +1,6 @@
 /** Nodes with Sentinel ports. */
 import { freePort } from '../ports.ts';
-import { emptyCluster } from '../resources.ts';
+import { emptyCluster, emptyInstalled } from '../resources.ts';
 import type { Address } from '../resp-client.ts';
 import type { Cluster, NodeProcess } from './cluster.ts';
 
@@ -14,8 +14,16 @@ export function sentinelOf({ entry }: NodeProcess): Address & { readonly host: s
 }
 
 /** Starts a cluster for this test in which every node has a Sentinel port. */
-export async function startWithSentinels(size: number, args: readonly string[] = []): Promise<Cluster> {
-  const cluster = emptyCluster(args);
+export function startWithSentinels(size: number, args: readonly string[] = []): Promise<Cluster> {
+  return bootstrapWithSentinels(emptyCluster(args), size);
+}
+
+/** Like {@link startWithSentinels}, from the files of `kvorum init`. */
+export function startInstalledWithSentinels(args?: readonly string[]): Promise<Cluster> {
+  return bootstrapWithSentinels(emptyInstalled(args), 3);
+}
+
+async function bootstrapWithSentinels(cluster: Cluster, size: number): Promise<Cluster> {
   for (const node of await cluster.addPeers(size)) await addSentinel(node);
   await cluster.launchAll();
   await cluster.leader();
