@@ -76,6 +76,7 @@ export class RespClient {
    */
   static async connect(
     to: (Address & { readonly localAddress?: string }) | { readonly path: string },
+    loginTimeoutMs?: number,
   ): Promise<RespClient> {
     const socket =
       'path' in to
@@ -89,7 +90,7 @@ export class RespClient {
     if ('path' in to || to.credentials === undefined) return new RespClient(socket);
     const { ca, password } = to.credentials;
     const client = new RespClient(connectTls({ socket, host: '127.0.0.1', ca }).on('error', () => {}));
-    const reply = await client.call<string>('AUTH', password);
+    const reply = plain((await client.send([['AUTH', password]], loginTimeoutMs))[0]!) as string;
     if (reply === 'OK') return client;
     client.close();
     throw new Error(reply.slice(1));

@@ -1,14 +1,18 @@
 /** The clients of an application. Only their libraries retry: after an error, they make the next call. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, Redis } from 'ioredis';
-import { connect, type Connection, StoreError } from '../../../src/client/index.ts';
+import { type Connection, StoreError } from '../../../src/client/index.ts';
 import type { Soak } from '../run.ts';
+import type { HttpAddress } from '../../support/nodes/cluster.ts';
 import { until } from '../../support/wait.ts';
 import { Counter, Deliveries, Register } from './checker.ts';
-import type { NodeRedis, Route } from './routes.ts';
+import { connectOverHttp, type NodeRedis, type Route } from './routes.ts';
+import { requestOnce } from './single-request.ts';
 
 const KEYS_PER_WRITER = 3;
 const CALL_INTERVAL_MS = 150;
+/** Longer, because each call costs a TLS handshake. */
+const CONNECTION_INTERVAL_MS = 400;
 const EVENT_INTERVAL_MS = 500;
 
 /** One sequence of calls or events. */
@@ -40,11 +44,11 @@ export class Clients {
   }
 
   /** Adds a writer for each library, and a counter. */
-  async addWriters(route: Route, urls: string): Promise<void> {
+  async addWriters(route: Route, servers: readonly HttpAddress[]): Promise<void> {
     const [ioredis, nodeRedis, kv] = [
       this.#ioredis(route, false),
       await this.#nodeRedis(route, false),
-      await connect(urls),
+      await connectOverHttp(servers),
     ];
     this.#closers.push(() => kv.close());
     for (let count = 0; count < KEYS_PER_WRITER; count++) {
@@ -53,6 +57,16 @@ export class Clients {
     }
     this.#addRegister('connect', (key, value) => kv.execute(['SET', key, value, 'GET']));
     this.#addCounter(kv);
+  }
+
+  /** Adds a writer that opens a connection for each request, to all nodes in turn. */
+  addReconnectingWriter(): void {
+    let turn = this.#clients.length;
+    const swap = (key: string, value: number): Promise<unknown> => {
+      const { all } = this.#soak.machines;
+      return requestOnce(all[turn++ % all.length]!, ['SET', key, `${value}`, 'GET']);
+    };
+    this.#addRegister('reconnecting', swap, CONNECTION_INTERVAL_MS);
   }
 
   addWorker(name: string, route: Route): void {
@@ -112,7 +126,11 @@ export class Clients {
     await Promise.allSettled(this.#closers.map(async (close) => close()));
   }
 
-  #addRegister(kind: string, swap: (key: string, value: number) => Promise<unknown>): void {
+  #addRegister(
+    kind: string,
+    swap: (key: string, value: number) => Promise<unknown>,
+    intervalMs?: number,
+  ): void {
     const client = this.#add(kind);
     const register = new Register(client.key);
     this.#values.push(register);
@@ -120,6 +138,7 @@ export class Clients {
       client,
       () => swap(client.key, register.next()),
       (replaced) => register.acknowledge(replaced),
+      intervalMs,
     );
   }
 
@@ -142,12 +161,17 @@ export class Clients {
     );
   }
 
-  #write(client: Client, call: () => Promise<unknown>, check: (reply: number) => void): void {
+  #write(
+    client: Client,
+    call: () => Promise<unknown>,
+    check: (reply: number) => void,
+    intervalMs = CALL_INTERVAL_MS,
+  ): void {
     const onReply = (reply: unknown): void => {
       check(Number(reply));
       this.#countSuccess(client);
     };
-    const writing = this.#repeat(CALL_INTERVAL_MS, () =>
+    const writing = this.#repeat(intervalMs, () =>
       call().then(onReply, (error) => this.#countError(client, error)),
     );
     this.#writing.add(writing);

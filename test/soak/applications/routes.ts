@@ -1,6 +1,10 @@
 /** The ways in which libraries reach a cluster, with the settings of docs/guides/clients.md. */
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster, createSentinel } from 'redis';
+import { connect, type Connection } from '../../../src/client/index.ts';
+import { type HttpAddress, urlOf } from '../../support/nodes/cluster.ts';
+import { loginOf, nodeRedisLoginOf, type Secured } from '../../support/nodes/credentials.ts';
+import type { Address } from '../../support/resp-client.ts';
 
 export const REPLY_TIMEOUT_MS = 5000;
 const CONNECT_TIMEOUT_MS = 1000;
@@ -23,7 +27,8 @@ export interface Route {
   nodeRedis(caches: boolean): NodeRedis;
 }
 
-const ioredisOptions = (blocks: boolean) => ({
+const ioredisOptions = (server: Secured, blocks: boolean) => ({
+  ...loginOf(server),
   connectTimeout: CONNECT_TIMEOUT_MS,
   ...(!blocks && { socketTimeout: REPLY_TIMEOUT_MS }),
 });
@@ -37,60 +42,74 @@ const NODE_REDIS = {
   },
 };
 /** node-redis can miss the invalidation of a read that it has queued while it was disconnected. */
-const nodeRedisOptions = (caches: boolean) => ({ ...NODE_REDIS, disableOfflineQueue: caches });
+const nodeRedisOptions = (server: Secured, caches: boolean) => ({
+  ...NODE_REDIS,
+  ...nodeRedisLoginOf(server, NODE_REDIS.socket),
+  disableOfflineQueue: caches,
+});
 const cacheOptions = (caches: boolean) => (caches ? { clientSideCache: { ttl: 0 } } : {});
 const addressesOf = (ports: readonly number[]) => ports.map((port) => ({ host: HOST, port }));
 
+export function connectOverHttp(servers: readonly HttpAddress[]): Promise<Connection> {
+  return connect(servers.map(urlOf).join(), loginOf(servers[0]!));
+}
+
 /** To one node or load balancer. */
-export function plainRoute(port: number): Route {
+export function plainRoute(server: Address): Route {
+  const { port } = server;
   return {
     ioredis: (blocks) =>
-      new Redis(port, HOST, { ...ioredisOptions(blocks), retryStrategy: () => RECONNECT_MS }),
+      new Redis(port, HOST, { ...ioredisOptions(server, blocks), retryStrategy: () => RECONNECT_MS }),
     nodeRedis: (caches) =>
       createClient({
-        ...nodeRedisOptions(caches),
-        socket: { ...NODE_REDIS.socket, host: HOST, port },
+        ...nodeRedisOptions(server, caches),
+        ...nodeRedisLoginOf(server, { ...NODE_REDIS.socket, host: HOST, port }),
         ...cacheOptions(caches),
       }),
   };
 }
 
-export function sentinelRoute(ports: readonly number[]): Route {
+export function sentinelRoute(server: Secured, ports: readonly number[]): Route {
+  const { tls } = loginOf(server);
   const name = 'mymaster';
   return {
     ioredis: (blocks) =>
       new Redis({
         name,
         sentinels: addressesOf(ports),
+        ...(tls && { sentinelTLS: tls, enableTLSForSentinelMode: true }),
         sentinelCommandTimeout: SENTINEL_TIMEOUT_MS,
-        ...ioredisOptions(blocks),
+        ...ioredisOptions(server, blocks),
       }),
     nodeRedis: (caches) =>
       createSentinel({
         name,
         sentinelRootNodes: addressesOf(ports),
-        nodeClientOptions: nodeRedisOptions(caches),
+        nodeClientOptions: nodeRedisOptions(server, caches),
         sentinelClientOptions: {
           pingInterval: 250,
-          socket: { socketTimeout: SENTINEL_TIMEOUT_MS, connectTimeout: CONNECT_TIMEOUT_MS },
+          socket: nodeRedisLoginOf(server, {
+            socketTimeout: SENTINEL_TIMEOUT_MS,
+            connectTimeout: CONNECT_TIMEOUT_MS,
+          }).socket,
         },
         ...cacheOptions(caches),
       }),
   };
 }
 
-export function clusterRoute(ports: readonly number[]): Route {
+export function clusterRoute(server: Secured, ports: readonly number[]): Route {
   return {
     ioredis: (blocks) =>
       new Cluster(addressesOf(ports), {
         maxRedirections: 100,
         retryDelayOnMoved: 20,
-        redisOptions: ioredisOptions(blocks),
+        redisOptions: ioredisOptions(server, blocks),
       }),
     nodeRedis: (caches) =>
       createCluster({
         rootNodes: addressesOf(ports).map((socket) => ({ socket })),
-        defaults: nodeRedisOptions(caches),
+        defaults: nodeRedisOptions(server, caches),
         topologyRefreshOnReconnectionAttemptStrategy: 100,
         ...cacheOptions(caches),
       }),
