@@ -3,12 +3,14 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { elements, encode, replyEnd, RespClient } from '../../support/resp-client.ts';
 
-const POLL_MS = 2;
+const POLL_MS_MAX = 32;
 
 /** The last frame of a connection that the server has closed. */
 export const CLOSED = '(closed)';
 
-export class HangError extends Error {}
+export class HangError extends Error {
+  override message = 'a server did not respond within --timeout';
+}
 
 type Address = { readonly port: number } | { readonly path: string };
 
@@ -154,12 +156,11 @@ export class Connections implements Disposable {
 
   /** Polls often enough to continue a conversation before the lagging follower has caught up. */
   async poll(condition: () => Promise<boolean>): Promise<void> {
-    for (
-      const deadline = performance.now() + this.#target.timeoutMs;
-      !(await condition());
-      await sleep(POLL_MS)
-    )
+    const deadline = performance.now() + this.#target.timeoutMs;
+    for (let delayMs = 1; !(await condition()); delayMs = Math.min(2 * delayMs, POLL_MS_MAX)) {
       if (performance.now() > deadline) throw new HangError();
+      await sleep(delayMs);
+    }
   }
 
   [Symbol.dispose](): void {

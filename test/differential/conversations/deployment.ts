@@ -12,6 +12,7 @@ export type Placement = (typeof PLACEMENTS)[number];
 
 /** The first flag is that of `kvorum init`. The long heartbeat prevents elections on a busy machine. */
 const FLAGS = ['--cluster-enabled', 'no', '--fsync', 'never', '--heartbeat', '400'];
+const WARNINGS_MAX = 3;
 const SHARD_SIZE = 3;
 const ROLE_NAMES = ['the leader', 'the lagging follower', 'the other follower'];
 /** A hash tag for each shard. */
@@ -90,6 +91,15 @@ export class Deployment implements AsyncDisposable {
       isRemote: (connection) => !own.includes(serverOf(connection)),
       isWithinMain: shard === 0 && !spansShards,
     };
+  }
+
+  /** Returns the nodes' last warnings. A node that was paused or has lost its leader explains many differences. */
+  warnings(): string[] {
+    return [...this.#sharded.shards.values()].flatMap((cluster) =>
+      cluster.nodes.flatMap((node) =>
+        (cluster.logOf(node).match(/^.*"level":[456]0\b.*$/gm) ?? []).slice(-WARNINGS_MAX),
+      ),
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

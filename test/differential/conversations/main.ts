@@ -174,6 +174,7 @@ async function compare(deployment: Deployment, placement: Placement): Promise<vo
   );
   if (failures.length === 0) return;
   process.exitCode = 1;
+  for (const warning of deployment.warnings()) console.log(`  ${warning}`);
   failures.sort((one, other) => one.difference.at - other.difference.at);
   const groups = [...Map.groupBy(failures, ({ difference }) => symptomOf(difference))];
   groups.sort(([, one], [, other]) => other.length - one.length);

@@ -29,6 +29,12 @@ interface Flow {
   readonly carriesEntries?: boolean;
 }
 
+/** Waits in steps of 1 ms, so that a delay stretches like the rest of the test when the machine is busy. */
+function afterTicks(ticks: number, action: () => void): void {
+  if (ticks <= 0) action();
+  else setTimeout(afterTicks, 1, ticks - 1, action);
+}
+
 export class Links {
   readonly #proxies: Server[] = [];
   readonly #flows = new Set<Flow>();
@@ -149,7 +155,7 @@ export class Links {
     source.on('data', (chunk: Buffer) => {
       const delayMs = flow.carriesEntries === true ? this.#entryDelaysMs.get(flow.to) : undefined;
       if (delayMs === undefined) pass(chunk);
-      else setTimeout(pass, delayMs, chunk);
+      else afterTicks(delayMs, () => pass(chunk));
     });
     sink.on('drain', () => this.#updateFlow(flow));
     source.on('end', () => sink.end());
