@@ -518,7 +518,7 @@ class Server {
     transport.serve(this.#http, REPLICA_COUNT_RPC, REPLICA_COUNT_BYTES_MAX, async (rpc) =>
       respondWithReplicaCount(this.#memberDriver(), rpc),
     );
-    const deadlines = new DeadlineChecker(systemClock);
+    const deadlines = new DeadlineChecker(systemClock, this.#interruptions);
     transport.serve(this.#http, FORWARD_RPC, forwardedBytesMax(maxRequestBytes), async (rpc, isAbandoned) =>
       deadlines.respond(this.#memberDriver(), rpc, (requests, withdrawable) =>
         runForwarded(
@@ -647,6 +647,7 @@ class Server {
         wal,
         ...parts,
         clock: systemClock,
+        interruptions: this.#interruptions,
         logger: this.#logger,
         heartbeatMs,
         leaderPriority: this.#config.leaderPriority,

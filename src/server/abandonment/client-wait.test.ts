@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { LISTEN_BACKLOG } from '../sockets/accept-bursts.ts';
 import { ManualClock } from '../testing/clock.ts';
 import { ClientWait } from './client-wait.ts';
 import { DELAY_MS, Interruptions, PAUSE_MS } from './interruptions.ts';
@@ -135,6 +136,32 @@ describe('a client that closes its connection', () => {
   });
 });
 
+describe('a client that closes only its side, directly after its last input', () => {
+  beforeEach(() => {
+    client.onInput();
+    client.onEnd(true, true);
+    run(2 * DELAY_MS);
+  });
+
+  test('keeps a pipeline whose own requests are slow and stall the node', () => {
+    client.onProgress();
+    stall(10_000);
+    client.onProgress();
+    expect(dropped()).toEqual([]);
+  });
+
+  test.each([
+    ['a change of leader', () => interruptions.leaderChanged()],
+    ['a pause', () => interruptions.paused()],
+    ['a wait for a locked slot', () => client.check()],
+    ['its connection has broken', () => client.onEnd()],
+    ['it has named its library', () => client.onLibrary()],
+  ])('has no delayed write forwarded after %s', (_, happen) => {
+    happen();
+    expect(dropped()).toContain('forward');
+  });
+});
+
 describe('a client that stays connected', () => {
   test('keeps its writes through a stall and an election', () => {
     client.onInput();
@@ -177,22 +204,25 @@ describe('a client that stays connected', () => {
   });
 });
 
-test('the input of the whole listen backlog counts as old, and forwarding waits until it is read', () => {
-  const flush = vi.fn();
-  const last = connect();
-  clock.now += PAUSE_MS;
-  expect(interruptions.defers(flush)).toBe(true);
-  const accept = (): void => {
-    clock.now += 1;
-    expect(flush).not.toHaveBeenCalled();
-    if (++node.accepted < 100) clock.soon(accept);
-    else clock.soon(() => last.onInput());
-  };
-  accept();
-  clock.turn();
-  expect(flush).toHaveBeenCalledOnce();
-  expect(dropped(last)).toEqual(['forward']);
-});
+test.each([1, 100, 1500])(
+  'forwarding waits for the whole listen backlog, which counts as old, with turns of %i ms',
+  (ms) => {
+    const flush = vi.fn();
+    const last = connect();
+    clock.now += PAUSE_MS;
+    expect(interruptions.defers(flush)).toBe(true);
+    const accept = (): void => {
+      stall(ms);
+      expect(flush).not.toHaveBeenCalled();
+      if (++node.accepted < 100) clock.soon(accept);
+      else clock.soon(() => last.onInput());
+    };
+    accept();
+    clock.turn();
+    expect(flush).toHaveBeenCalledOnce();
+    expect(dropped(last)).toEqual(['forward']);
+  },
+);
 
 test('a node that stalls in every turn still forwards', () => {
   const flush = vi.fn();
@@ -204,4 +234,34 @@ test('a node that stalls in every turn still forwards', () => {
   turn();
   clock.turn();
   expect(turns).toBeLessThan(10);
+});
+
+test.each([
+  ['a stall', () => stall(DELAY_MS), LISTEN_BACKLOG],
+  ['a change of leader', () => interruptions.leaderChanged(), 0],
+])('endless new connections do not keep a node draining after %s', (_, interrupt, backlog) => {
+  interrupt();
+  expect(interruptions.mayHaveOldWrites()).toBe(backlog > 0);
+  const accept = (): void => {
+    stall(100);
+    tick();
+    if (++node.accepted < 2 * LISTEN_BACKLOG && interruptions.isDraining) clock.soon(accept);
+  };
+  accept();
+  clock.turn();
+  expect(node.accepted).toBeLessThan(backlog + 20);
+  expect(interruptions.mayHaveOldWrites()).toBe(false);
+});
+
+test.each([
+  [1, ['forward']],
+  [DELAY_MS, []],
+])('input that comes %i ms after a handshake from a pause has these steps dropped: %j', (ms, expected) => {
+  const acceptedAt = (clock.now += PAUSE_MS);
+  run(100);
+  const secure = connect();
+  secure.onConnected(acceptedAt);
+  run(ms);
+  secure.onInput();
+  expect(dropped(secure)).toEqual(expected);
 });

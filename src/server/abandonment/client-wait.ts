@@ -10,8 +10,8 @@
  * - the node was paused while the write waited.
  *
  * The last two do not apply to the proposals of a node that has been the leader all along, because nothing
- * was committed without it. `interruptions.ts` detects the delays. `routing/deadlines.ts` covers the way from
- * one node to the next.
+ * was committed without it: see `Interruptions.mayHaveOldWrites`. That class also detects the delays.
+ * `routing/deadlines.ts` covers the way from one node to the next.
  */
 import { DELAY_MS, type Interruptions, PAUSE_MS } from './interruptions.ts';
 
@@ -24,6 +24,9 @@ const ONE_SHOT_MS = 100;
 /** How a write leaves this node. */
 export type WriteStep = 'propose' | 'forward';
 
+/** What a write has waited for: earlier requests of its connection, or a locked slot or a shard. */
+type Awaited = 'ownRequests' | 'others';
+
 export class ClientWait {
   readonly #interruptions: Interruptions;
   readonly #close: () => void;
@@ -32,7 +35,10 @@ export class ClientWait {
   /** How often the client has started to wait. */
   #exchanges = 0;
   #lastInputAt = 0;
-  #state: 'open' | 'muted' | 'oneShot' | 'gone' = 'open';
+  /** The times before and after the TLS handshake, if a pause has delayed it. */
+  #handshake: { readonly acceptedAt: number; readonly endedAt: number } | null = null;
+  /** `reading`: like `gone`, but the client has closed only its own side, directly after its last input. */
+  #state: 'open' | 'muted' | 'oneShot' | 'reading' | 'gone' = 'open';
   #isAbandoned = false;
   #isLibrary = false;
 
@@ -42,12 +48,22 @@ export class ClientWait {
     this.#close = close;
   }
 
+  /**
+   * Call for a new connection; `acceptedAt` is null without TLS. A client's first input waits for the
+   * handshake, and so arrives only after the node has drained its sockets.
+   */
+  onConnected(acceptedAt: number | null): void {
+    const endedAt = this.#interruptions.update();
+    if (acceptedAt !== null && acceptedAt <= this.#interruptions.pauseEndedAt)
+      this.#handshake = { acceptedAt, endedAt };
+  }
+
   /** Call when input arrives. Returns the time of the monotonic clock. */
   onInput(): number {
     const now = (this.#lastInputAt = this.#interruptions.update());
     if (this.#since !== Infinity) return now;
-    this.#since = now;
-    this.#exchanges++;
+    const handshake = this.#exchanges++ === 0 ? this.#handshake : null;
+    this.#since = handshake !== null && now - handshake.endedAt < DELAY_MS ? handshake.acceptedAt : now;
     return now;
   }
 
@@ -60,14 +76,15 @@ export class ClientWait {
   /** Call when some input has got its replies. That restarts the timeout of a client that is still there. */
   onProgress(): void {
     const now = this.#interruptions.update();
-    if (this.#since !== Infinity && !this.#isLate(now)) this.#since = now;
+    if (this.#since !== Infinity && !this.#isLate('ownRequests')) this.#since = now;
   }
 
   /**
    * Call when the client has closed its side, or the connection has broken. One that expects no replies
-   * cannot time out.
+   * cannot time out. `mayRead`: whether replies can still reach it.
    */
-  onEnd(expectsReplies: boolean = true): void {
+  onEnd(expectsReplies: boolean = true, mayRead: boolean = false): void {
+    if (this.#state === 'reading' && !mayRead) this.#state = 'gone';
     if (this.#state !== 'open') return;
     const now = this.#interruptions.update();
     const { isDraining, startedAt, endedAt } = this.#interruptions;
@@ -78,7 +95,7 @@ export class ClientWait {
     if (!expectsReplies) this.#state = 'muted';
     else if (this.#exchanges === 1 && isPrompt && !this.#isLibrary) this.#state = 'oneShot';
     else if (closedAt - this.#since >= DELAY_MS) this.abandon();
-    else this.#state = 'gone';
+    else this.#state = mayRead && isPrompt && !this.#isLibrary ? 'reading' : 'gone';
   }
 
   /**
@@ -87,7 +104,7 @@ export class ClientWait {
    */
   onLibrary(): void {
     this.#isLibrary = true;
-    if (this.#state === 'oneShot') this.#state = 'gone';
+    if (this.#state === 'oneShot' || this.#state === 'reading') this.#state = 'gone';
   }
 
   /** Drops all further writes. */
@@ -97,14 +114,14 @@ export class ClientWait {
   }
 
   /** Call after a wait in which other nodes or shards could commit. Abandons the writes if they are late. */
-  check(): void {
-    if (this.#isLate(this.#state === 'gone' ? this.#interruptions.update() : this.#since))
-      this.#isAbandoned ||= !this.#interruptions.isOnlyNode();
+  check(awaited: Awaited = 'others'): void {
+    if (this.#isLate(awaited)) this.#isAbandoned ||= !this.#interruptions.isOnlyNode();
   }
 
   /** Whether a write must not take this step now. If so, no later write of the connection may either. */
   isAbandoned(step: WriteStep): boolean {
-    if (step === 'forward' || this.#since <= this.#interruptions.leaderChangeEndedAt) this.check();
+    if (step === 'forward' || this.#since <= this.#interruptions.leaderChangeEndedAt)
+      this.check('ownRequests');
     return this.#isAbandoned;
   }
 
@@ -113,10 +130,15 @@ export class ClientWait {
     this.#close();
   }
 
-  #isLate(now: number): boolean {
-    const { pauseEndedAt, endedAt } = this.#interruptions;
+  #isLate(awaited: Awaited): boolean {
+    const interruptions = this.#interruptions;
     const since = this.#since;
     if (since === Infinity) return false;
-    return since <= pauseEndedAt || (this.#state === 'gone' && (since <= endedAt || now - since >= DELAY_MS));
+    if (since <= interruptions.pauseEndedAt) return true;
+    // A slow pipeline keeps its own writes waiting, and stalls every node that applies it.
+    if (this.#state === 'reading' && awaited === 'ownRequests')
+      return since <= interruptions.leaderChangeEndedAt;
+    if (this.#state !== 'reading' && this.#state !== 'gone') return false;
+    return interruptions.update() - since >= DELAY_MS || since <= interruptions.endedAt;
   }
 }

@@ -4,6 +4,7 @@
  * and all input until then counts as having waited.
  */
 import type { Clock } from '../clock.ts';
+import { LISTEN_BACKLOG } from '../sockets/accept-bursts.ts';
 
 /** A client that closes its connection after this long without a reply has timed out. */
 export const DELAY_MS: number = 500;
@@ -17,7 +18,10 @@ const PAUSED_CPU_SHARE = 0.02;
 const TICK_MS = 100;
 /** Turns of the event loop that drain a socket: the current one, one for the data, and one for its end. */
 const DRAIN_TURNS = 3;
-/** New connections and further stalls prolong the draining for at most this long. */
+/**
+ * New connections and further stalls prolong the draining for at most this long. After a stall, the time
+ * counts only from when the listen backlogs are empty.
+ */
 const DRAIN_MS_MAX = 1000;
 
 export interface InterruptionsOptions {
@@ -45,6 +49,10 @@ export class Interruptions {
   #cpuMs = 0;
   /** Whether the current interruption includes a pause of any length. */
   #wasPaused = false;
+  /** Whether the current interruption includes a stall or a pause, in which no input was read. */
+  #hasStalled = false;
+  /** How many more turns may accept a connection that has waited through it. A port accepts one per turn. */
+  #backlogTurns = 0;
   #accepted = 0;
   #turnsLeft = 0;
   #drainUntil = 0;
@@ -76,8 +84,22 @@ export class Interruptions {
   /** If the node is draining, returns true and calls `run` afterwards. */
   defers(run: () => void): boolean {
     this.update();
-    if (this.isDraining && !this.#onDrained.includes(run)) this.#onDrained.push(run);
+    if (this.isDraining) this.afterDraining(run);
     return this.isDraining;
+  }
+
+  /** Call only while the node is draining. */
+  afterDraining(run: () => void): void {
+    if (!this.#onDrained.includes(run)) this.#onDrained.push(run);
+  }
+
+  /**
+   * Whether writes that have waited through a stall may still be unread. A leader runs those, so until it has
+   * them all, it proposes nothing and takes no forwarded writes: their clients may have sent newer ones.
+   */
+  mayHaveOldWrites(): boolean {
+    this.update();
+    return this.#hasStalled && !this.isOnlyNode();
   }
 
   /** A leader that was deposed without noticing may have been suspended together with its clock. */
@@ -89,8 +111,10 @@ export class Interruptions {
 
   /** Reports a pause that this node's own clock may not show. */
   paused(): void {
+    const now = this.update();
     this.pauseEndedAt = Infinity;
-    this.#interrupt(this.update());
+    this.#drainUntil = now + DRAIN_MS_MAX;
+    this.#stalled(now);
   }
 
   #tick(now: number): void {
@@ -101,30 +125,39 @@ export class Interruptions {
       this.#drainUntil = now + DRAIN_MS_MAX;
       if (gapMs >= PAUSE_MS) this.pauseEndedAt = Infinity;
     }
-    if (gapMs >= DELAY_MS) this.#interrupt(this.#tickedAt);
+    if (gapMs >= DELAY_MS) this.#stalled(this.#tickedAt);
     this.#tickedAt = now;
     this.#cpuMs = cpuMs;
   }
 
+  #stalled(startedAt: number): void {
+    this.#hasStalled = true;
+    this.#interrupt(startedAt);
+  }
+
   #interrupt(startedAt: number): void {
-    const now = this.clock.monotonic();
     if (!this.isDraining) {
       this.startedAt = startedAt;
       this.endedAt = Infinity;
-      this.#drainUntil = now + DRAIN_MS_MAX;
+      this.#drainUntil = this.clock.monotonic() + DRAIN_MS_MAX;
+      this.#backlogTurns = LISTEN_BACKLOG;
       this.#accepted = this.#options.acceptedConnections();
       this.clock.soon(this.#endTurn);
     }
-    if (now < this.#drainUntil) this.#turnsLeft = DRAIN_TURNS;
+    if (startedAt < this.#drainUntil) this.#turnsLeft = DRAIN_TURNS;
   }
 
   readonly #endTurn = (): void => {
     const now = this.update();
     const accepted = this.#options.acceptedConnections();
-    if (accepted !== this.#accepted) this.#interrupt(now);
+    // The last turn follows one that has accepted nothing, so its connection has not waited.
+    if (accepted !== this.#accepted && this.#turnsLeft > 1) {
+      if (this.#hasStalled && this.#backlogTurns-- > 0) this.#drainUntil = now + DRAIN_MS_MAX;
+      this.#interrupt(now);
+    }
     this.#accepted = accepted;
     if (--this.#turnsLeft > 0) return this.clock.soon(this.#endTurn);
-    this.#wasPaused = false;
+    this.#wasPaused = this.#hasStalled = false;
     this.endedAt = now;
     this.pauseEndedAt = Math.min(this.pauseEndedAt, now);
     this.leaderChangeEndedAt = Math.min(this.leaderChangeEndedAt, now);

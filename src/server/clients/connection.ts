@@ -53,6 +53,7 @@ import { FetchedReplies } from './fetched-replies.ts';
 import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
 import { Pipeline } from './pipeline.ts';
+import { acceptTimeOf } from '../tls/acceptor.ts';
 import { endReplicaWait, waitForReplicas } from './replica-wait.ts';
 import { type Figures, NO_FIGURES } from './totals.ts';
 import { Transaction } from './transaction.ts';
@@ -165,6 +166,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.readsHere = port.settings.followerReads;
     this.backPressure = new BackPressure(this.writer);
     this.identity = new Identity(this);
+    this.identity.wait.onConnected(acceptTimeOf(socket));
     this.countMemory();
     readFrom(socket, (length, bytes) => this.#onData(bytes, length));
     socket.on('end', () => this.#onEnd());
@@ -635,7 +637,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   #onEnd(): void {
     this.inputEnded = true;
-    this.identity.wait.onEnd(this.pipeline.expectsReplies);
+    this.identity.wait.onEnd(this.pipeline.expectsReplies, true);
     // A blocked client that has closed its side is disconnected, unless it is waiting for the node to start.
     const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
     if (this.#isWaiting && !awaitsStart) this.destroy();

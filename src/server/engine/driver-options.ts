@@ -15,6 +15,7 @@ export type Peers = Pick<
   Transport,
   'send' | 'flush' | 'setPeers' | 'connected' | 'problem' | 'cause' | 'urlOf' | 'fetchSnapshot'
 >;
+import type { Interruptions } from '../abandonment/interruptions.ts';
 
 export interface DriverOptions
   extends MembersOptions,
@@ -26,6 +27,7 @@ export interface DriverOptions
   /** Without it, crash loops are not detected. */
   readonly crashes?: CrashHistory;
   readonly tls?: { status(): TlsStatus } | null;
+  readonly interruptions?: Interruptions;
   readonly heartbeatMs: number;
   /** Missing: 0. */
   readonly leaderPriority?: number;

@@ -205,6 +205,7 @@ export class Driver implements Engine {
       smallest: () => this.members.smallestHeap.nodes,
       versionRises: () => this.versionRises,
       disk: this.diskSpace,
+      interruptions: options.interruptions,
       proposer: {
         time: () => this.#memberHealth.time(),
         isLeading: () => this.leading && !this.isStuck,

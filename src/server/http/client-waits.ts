@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { ClientWait } from '../abandonment/client-wait.ts';
 import type { Interruptions } from '../abandonment/interruptions.ts';
+import { acceptTimeOf } from '../tls/acceptor.ts';
 
 const waits = new WeakMap<Socket, ClientWait>();
 
@@ -10,6 +11,7 @@ const waits = new WeakMap<Socket, ClientWait>();
 export function trackClientWaits(app: FastifyInstance, interruptions: Interruptions): void {
   app.server.on('connection', (socket: Socket) => {
     const wait = new ClientWait(interruptions, () => socket.destroy());
+    wait.onConnected(acceptTimeOf(socket));
     waits.set(socket, wait);
     for (const event of ['end', 'close']) socket.once(event, () => wait.onEnd());
   });

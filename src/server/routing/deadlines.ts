@@ -17,7 +17,7 @@
 import type { NodeId } from '../../raft/types.ts';
 import { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { PAUSE_MS } from '../abandonment/interruptions.ts';
+import { type Interruptions, PAUSE_MS } from '../abandonment/interruptions.ts';
 import type { Clock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 
@@ -126,10 +126,12 @@ export class Deadlines {
 /** The receiving side. */
 export class DeadlineChecker {
   readonly #clock: Clock;
+  readonly #interruptions: Interruptions | undefined;
   readonly #running = new Set<{ readonly deadline: number; isWithdrawn: boolean }>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, interruptions?: Interruptions) {
     this.#clock = clock;
+    this.#interruptions = interruptions;
   }
 
   /** Passes the requests of an RPC to `run`, unless it has a deadline and has expired. */
@@ -141,6 +143,9 @@ export class DeadlineChecker {
     const reader = new ByteReader(body);
     if (reader.byte('the format version') !== MARKER) return run(body);
     const [term, deadline] = [reader.varint('a term'), reader.double('a deadline')];
+    const interruptions = this.#interruptions;
+    if (interruptions?.mayHaveOldWrites() === true)
+      await new Promise<void>((resume) => interruptions.afterDraining(resume));
     let outcomes: Uint8Array = NOTHING;
     if (reader.remaining === 0)
       for (const rpc of this.#running) rpc.isWithdrawn ||= rpc.deadline === deadline;

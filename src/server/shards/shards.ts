@@ -108,7 +108,7 @@ export class Shards {
 
   constructor(node: ShardNode) {
     this.node = node;
-    this.#deadlines = new DeadlineChecker(node.clock);
+    this.#deadlines = new DeadlineChecker(node.clock, node.interruptions);
     this.remoteShards = new RemoteShards(node, {
       wantsSharded: () => this.clients?.proxy === true,
       respond: (rpc) => this.respond(rpc),

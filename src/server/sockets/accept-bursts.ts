@@ -32,10 +32,10 @@ export class AcceptBursts {
     this.#now = now;
   }
 
-  /** Call for each connection that a port accepts. */
-  accepted(): void {
+  /** Call for each connection that a port accepts. `wantsMore`: whether it counts towards a burst. */
+  accepted(wantsMore: boolean = true): void {
     this.total += 1;
-    if (this.#hasAccepted) return;
+    if (this.#hasAccepted || !wantsMore) return;
     this.#hasAccepted = true;
     this.#turns += 1;
     if (this.#turns === 1) setImmediate(this.#endTurn);

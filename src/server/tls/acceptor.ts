@@ -26,6 +26,13 @@ export const HANDSHAKES_PER_TURN = 8;
 const QUEUED_BYTES_MAX = 4096;
 const HANDSHAKE_RECORD = 0x16;
 
+const acceptTimes = new WeakMap<Socket, number>();
+
+/** Returns when a TLS connection was accepted, in ms of the monotonic clock; null for a plaintext one. */
+export function acceptTimeOf(socket: Socket): number | null {
+  return acceptTimes.get(socket) ?? null;
+}
+
 export interface AcceptorOptions {
   readonly tls: NodeTls;
   readonly bursts: AcceptBursts;
@@ -40,6 +47,7 @@ interface PendingConnection {
   readonly socket: Socket;
   readonly address: string;
   readonly ends: string;
+  readonly acceptedAt: number;
   readonly timer: NodeJS.Timeout;
   /**
    * Accepts the socket as a plaintext connection. `null` if that is not allowed or the client has started
@@ -83,7 +91,7 @@ export class Acceptor {
     const { remoteAddress: address } = socket;
     if (this.#closed || address === undefined) return void socket.destroy();
     // Connections that would only join the queue are better left in the listen backlog.
-    if (this.#queued.size < BURST_TURNS_MAX) this.#options.bursts.accepted();
+    this.#options.bursts.accepted(this.#queued.size < BURST_TURNS_MAX);
     const max = Math.max(HANDSHAKES_MIN, this.#options.room());
     if (this.#pending.size >= max) this.#dropOneOf(this.#pending.values(), max);
     const ends = endpointsOf(socket);
@@ -106,7 +114,14 @@ export class Acceptor {
       () => this.#queued.has(arrival) || this.#drop(ends, late),
       HANDSHAKE_MS_MAX,
     ).unref();
-    const arrival: PendingConnection = { socket, address, ends, timer, asPlain: allowPlain ? asPlain : null };
+    const arrival: PendingConnection = {
+      socket,
+      address,
+      ends,
+      acceptedAt: performance.now(),
+      timer,
+      asPlain: allowPlain ? asPlain : null,
+    };
     this.#pending.set(ends, arrival);
     socket.once('data', onData).once('end', onEnd).on('error', onEnd);
     socket.once('close', () => {
@@ -169,7 +184,10 @@ export class Acceptor {
   }
 
   #onSecure(socket: TLSSocket): void {
-    this.#forget(endpointsOf(socket));
+    const ends = endpointsOf(socket);
+    const arrival = this.#pending.get(ends);
+    if (arrival !== undefined) acceptTimes.set(socket, arrival.acceptedAt);
+    this.#forget(ends);
     socket.allowHalfOpen = true;
     // Unlike a plain socket, a TLS socket stays open after an error such as a corrupt record.
     socket.on('error', () => socket.destroy());

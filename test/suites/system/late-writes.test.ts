@@ -2,14 +2,17 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect as connectSecurely } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { DELAY_MS, PAUSE_MS } from '../../../src/server/abandonment/interruptions.ts';
 import { Links } from '../../support/faults/links.ts';
 import { type NodeProcess, scrape } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
-import { connectTo, emptyCluster, startCluster } from '../../support/resources.ts';
+import { connectTo, emptyCluster, folder, startCluster } from '../../support/resources.ts';
 import { call, encode } from '../../support/resp-client.ts';
+import { hasTool } from '../../support/tools.ts';
 import { until } from '../../support/wait.ts';
+import { AS_CA, AS_NODE, flagsFor, issue, saved } from './tls/certificates.ts';
 
 /** With two shards, these keys belong to `s2`. */
 const KEYS = ['{a}open', '{a}closed', '{a}backlog', '{a}http', '{a}multi'] as const;
@@ -28,6 +31,9 @@ async function established({ port }: NodeProcess): Promise<Socket> {
   expect(String(await once(socket, 'data'))).toBe('+OK\r\n');
   return socket;
 }
+
+const replyOrClose = (socket: Socket) =>
+  new Promise((resolve) => socket.on('data', resolve).on('close', resolve));
 
 const outdated = (key: string) => encode(['SET', key, 'outdated']);
 const outdatedPut = (key: string): string =>
@@ -60,11 +66,7 @@ async function expectPauseToLoseNothing(victim: NodeProcess, other: NodeProcess)
   await Promise.all([writeNewValues(other), sleep(1.5 * PAUSE_MS)]);
   victim.process!.kill('SIGCONT');
   // A former leader may have proposed some of the writes in its old term, and then replies with an error.
-  await Promise.all(
-    [kept, closed, http!, multi!, ...backlog].map(
-      (socket) => new Promise((resolve) => socket.on('data', resolve).on('close', resolve)),
-    ),
-  );
+  await Promise.all([kept, closed, http!, multi!, ...backlog].map(replyOrClose));
   await expectNewValues(victim);
   expect(await idle.call('SET', '{a}idle', '1')).toBe('OK');
 }
@@ -86,6 +88,75 @@ test.each(['follower', 'leader'] as const)(
     await expectPauseToLoseNothing(victim, cluster.nodes.find((node) => node !== victim)!);
   },
 );
+
+test.runIf(hasTool('openssl'))(
+  'a paused follower runs no input that has waited for a TLS handshake',
+  async () => {
+    const root = folder();
+    const ca = issue(root, null, 'ca', AS_CA);
+    const files = saved(root, { ca: ca.cert, ...issue(root, ca, 'node', AS_NODE) });
+    const cluster = emptyCluster([
+      '--proxy',
+      '--tls-allow-plain',
+      '--cluster-secret',
+      'secret',
+      ...flagsFor(files),
+    ]);
+    cluster.ca = ca.cert;
+    await cluster.addPeers(3, ({ httpPort }) => `https://127.0.0.1:${httpPort}`);
+    await cluster.launchAll();
+    const [leader, victim] = [await cluster.leader(), await cluster.follower()];
+    await established(victim);
+    victim.process!.kill('SIGSTOP');
+    const [http, closed] = [victim.httpPort, victim.port].map((port) =>
+      connectSecurely({ host: '127.0.0.1', port, ca: ca.cert }).on('error', () => {}),
+    );
+    http!.write(outdatedPut('{a}http'));
+    closed!.end(outdated('{a}closed'));
+    await Promise.all([writeNewValues(leader), sleep(1.5 * PAUSE_MS)]);
+    victim.process!.kill('SIGCONT');
+    await Promise.all([http!, closed!].map(replyOrClose));
+    await expectNewValues(victim);
+    expect((await scrape(victim))['abandoned_writes_total']).toBe(2);
+  },
+);
+
+test.each(['follower', 'leader'] as const)(
+  'a leader that keeps its role through a stall runs its listen backlog before what follows a retry at the %s',
+  async (role) => {
+    const cluster = await startCluster(3, ['--proxy', '--heartbeat', '500']);
+    const leader = await cluster.leader();
+    const client = await connectTo(await cluster[role]());
+    const setAll = (value: string) => client.call('MSET', ...KEYS.flatMap((key) => [key, value]));
+    await setAll('first');
+    leader.process!.kill('SIGSTOP');
+    const backlog = Array.from({ length: 400 }, () => [
+      open(leader.port).end(outdated('{a}backlog')),
+      open(leader.httpPort).end(outdatedPut('{a}http')),
+    ]);
+    const served = Promise.all(backlog.flat().map(replyOrClose));
+    await sleep(2 * DELAY_MS);
+    const retry = setAll('outdated');
+    leader.process!.kill('SIGCONT');
+    await retry;
+    await setAll('new');
+    await served;
+    await expectNewValues(leader);
+  },
+);
+
+test('a proxy forwards the whole of a delayed pipeline whose client has closed its side and still reads', async () => {
+  const cluster = await startCluster(3, ['--proxy', '--heartbeat', '500']);
+  const [leader, proxy] = [await cluster.leader(), await cluster.follower()];
+  const socket = await established(proxy);
+  // To the proxy, this looks like a slow request.
+  leader.process!.kill('SIGSTOP');
+  const closed = once(socket.end('INCR a\r\nCLIENT ID\r\nINCR a\r\n'), 'close');
+  await sleep(2 * DELAY_MS);
+  leader.process!.kill('SIGCONT');
+  await closed;
+  expect(await call(proxy, 'GET', 'a')).toBe('2');
+});
 
 test('a paused leader sends none of its old input to another shard', async () => {
   const sharded = await Sharded.start(2, 1, ['--proxy']);

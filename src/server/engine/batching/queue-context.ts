@@ -1,6 +1,7 @@
 /** The dependencies of `write-batcher.ts` and `read-queue.ts`. */
 import type { Call } from '../../../store/command.ts';
 import type { StateMachine } from '../../../store/state-machine.ts';
+import type { Interruptions } from '../../abandonment/interruptions.ts';
 import type { Activity } from '../../activity/activity.ts';
 import type { Clock } from '../../clock.ts';
 import type { Admission } from '../admission.ts';
@@ -36,6 +37,7 @@ export interface QueueOptions {
   readonly proposer: Proposer;
   readonly blocked: BlockedClients;
   readonly activity: Activity;
+  readonly interruptions?: Interruptions | undefined;
   /** The number of databases to set while this node is the leader. */
   readonly databases?: number | undefined;
 }

@@ -256,8 +256,9 @@ export class WriteBatcher {
 
   /** Whether the next batch should wait for more requests: see `cohort.ts`. */
   #shouldWait(): boolean {
-    const { proposer, clock, scheduleFlush } = this.#context;
+    const { proposer, clock, interruptions, flush, scheduleFlush } = this.#context;
     if (proposer.isDiskBusy() || this.#isLingering()) return true;
+    if (interruptions?.mayHaveOldWrites() === true && interruptions.defers(flush)) return true;
     // The initial writes must not be proposed twice.
     if (proposer.initialCalls?.() !== undefined && this.#proposing.size + this.#inFlight.length > 0)
       return true;

@@ -119,7 +119,7 @@ export class ShardProxy {
     while (group.length > 0) {
       await this.#next(served);
       if (group.length === 0) break;
-      client.identity.wait?.check();
+      client.identity.wait?.check('ownRequests');
       if (flowControl !== null && (served.isPostponed || flowControl.isCongested(null)))
         group.handBack(BACKPRESSURE);
     }
