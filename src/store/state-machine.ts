@@ -170,17 +170,34 @@ export class StateMachine extends StoreState {
    */
   dryRun(time: number, run: (growth: () => number) => void): void {
     const { logTime } = this;
-    const { listener } = this.databases;
     this.beginEntry(this.lastIndex + 1, time, this.format);
     this.#isDryRun = true;
-    this.databases.listener = null;
     try {
-      run(() => this.#dryRunGrowth);
+      this.#predict(() => run(() => this.#dryRunGrowth));
     } finally {
-      this.databases.listener = listener;
       this.#isDryRun = false;
       this.logTime = logTime;
       this.entry = 0;
+    }
+  }
+
+  /** Runs commands that will run again. They report nothing, and count as no access and no rejection. */
+  #predict<Result>(run: () => Result): Result {
+    const { databases, reads } = this;
+    const { listener, usage } = databases;
+    const { hits, misses, expiredParts } = usage;
+    const { rejections } = reads;
+    databases.listener = null;
+    usage.isPaused = true;
+    try {
+      return run();
+    } finally {
+      databases.listener = listener;
+      usage.isPaused = false;
+      usage.hits = hits;
+      usage.misses = misses;
+      usage.expiredParts = expiredParts;
+      reads.rejections = rejections;
     }
   }
 
@@ -616,24 +633,17 @@ export class StateMachine extends StoreState {
   }
 
   /**
-   * Runs a read as a trial, without counting its lookups. Returns about how many bytes its reply has, but
+   * Runs a read as a trial, without any effect. Returns about how many bytes its reply has, but
    * more for a slow read, and `Infinity` if it takes more than `stepsMax`.
    */
   measureRead({ command, args }: Call, database: number, stepsMax: number): number {
     const { reads } = this;
-    const { rejections } = reads;
-    const { usage } = this.databases;
-    const { hits, misses } = usage;
     this.#beginRequest();
     reads.keyspace = this.databases.at(database);
     reads.now = this.logTime;
-    const bytes = this.#readBudget.measure(this.readBytes, stepsMax, (reply) =>
-      runCommand(command, reads, args, reply),
+    return this.#predict(() =>
+      this.#readBudget.measure(this.readBytes, stepsMax, (reply) => runCommand(command, reads, args, reply)),
     );
-    reads.rejections = rejections;
-    usage.hits = hits;
-    usage.misses = misses;
-    return bytes;
   }
 
   /** As `executeTransaction` for calls that only read. */

@@ -155,6 +155,7 @@ export class Tracker {
     const wrapper: DataCommand = {
       ...command,
       run: (context, args, reply) => {
+        if (context.databases.usage.isPaused) return runCommand(command, context, args, reply);
         const isScript = command.runsScripts === true;
         const keys = role === 'write' || isScript ? [] : keysOf(command, args);
         // The changes of a script or a transaction are reported only when it commits. `whenApplied` defers
