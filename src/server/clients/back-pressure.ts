@@ -7,6 +7,7 @@ import { heapBytes } from '../../memory/heap.ts';
 import type { ReplicaRequest } from '../commands/context.ts';
 import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
 import type { RespWriter } from '../resp/writer.ts';
+import type { ShardCounts } from '../shards/proxy/replica-counts.ts';
 
 /** Pending requests of one connection. At this number, all get their replies before more are parsed. */
 export const PENDING_REQUESTS_MAX = 8_192;
@@ -23,6 +24,8 @@ export interface ReplicaWait extends ReplicaRequest {
   index: number | null;
   /** How many nodes besides the leader are known to have the writes. */
   have: number;
+  /** Null unless the connection has written to other shards. */
+  readonly shards: ShardCounts | null;
   readonly startedAt: number;
   /** When a follower asks the leader next; `Infinity` while it awaits the response. */
   askAt: number;

@@ -1,15 +1,15 @@
 /**
  * WAIT: replies once enough other nodes have the connection's writes on disk. A proxy always replies with a
  * number, because its clients would take an error for the failure of their write. As a follower, it applies
- * those writes first, and then asks the leader.
+ * those writes first, and then asks the leader. If the connection has written to other shards, it asks the
+ * leader of each.
  */
 import type { ReplyWriter } from '../../store/reply.ts';
 import { type Ending, TIMED_OUT } from '../engine/blocking/blocked-clients.ts';
 import type { ReplicaRequest } from '../commands/context.ts';
 import { awaitReadRound } from '../engine/read-round.ts';
-import { canCountReplicas } from '../routing/replica-count.ts';
+import { canCountReplicas, majorityOf } from '../routing/replica-count.ts';
 import { ERRORS, errorText } from '../errors.ts';
-import type { NodeStatus } from '../status.ts';
 import type { ReplicaWait } from './back-pressure.ts';
 import type { PipelinedConnection } from './pipeline.ts';
 import { LOST } from '../engine/outcome.ts';
@@ -29,8 +29,9 @@ export function waitForReplicas(
   const index = engine.leading ? pipeline.lastWriteIndex : null;
   // One other node always gets entries immediately.
   if (count > 1) engine.replicateToAll();
-  const have = index === null ? majorityOf(engine.status()) - 1 : engine.replicasAt(index);
-  const wait: ReplicaWait = { ...request, index, have, startedAt: port.monotonic(), askAt: 0 };
+  const shards = port.shards?.replicaCounts.of(connection.identity) ?? null;
+  const have = shards?.least ?? (index === null ? majorityOf(engine.status()) - 1 : engine.replicasAt(index));
+  const wait: ReplicaWait = { ...request, index, have, shards, startedAt: port.monotonic(), askAt: 0 };
   if (isSatisfied(wait) || connection.inTransaction) {
     request.writeReply(reply, have, index !== null);
   } else if (!engine.leading && !port.proxy) {
@@ -60,7 +61,8 @@ export function pollReplicas(connection: PipelinedConnection): boolean {
   if (wait === null || connection.closed) return false;
   const { engine } = port;
   const now = port.monotonic();
-  if (engine.leading && wait.index !== null) wait.have = Math.max(wait.have, engine.replicasAt(wait.index));
+  const ownIndex = engine.leading && wait.shards === null ? wait.index : null;
+  if (ownIndex !== null) wait.have = Math.max(wait.have, engine.replicasAt(ownIndex));
   const isLost = !engine.leading && !port.proxy;
   const hasTimedOut = wait.timeoutMs > 0 && now - wait.startedAt >= wait.timeoutMs;
   const isFinal = wait.index !== null && !canCountReplicas(engine);
@@ -68,7 +70,7 @@ export function pollReplicas(connection: PipelinedConnection): boolean {
     endReplicaWait(connection, wait, isLost ? LOST : TIMED_OUT);
     return false;
   }
-  if ((wait.index === null || !engine.leading) && now >= wait.askAt) void askLeader(connection, wait);
+  if (ownIndex === null && now >= wait.askAt) void askLeader(connection, wait);
   return true;
 }
 
@@ -76,7 +78,10 @@ async function askLeader({ port }: PipelinedConnection, wait: ReplicaWait): Prom
   wait.askAt = Infinity;
   if (wait.index === null && (await awaitReadRound(port.engine))) wait.index = port.engine.store.appliedIndex;
   if (wait.index !== null && wait.have < wait.count)
-    wait.have = Math.max(wait.have, await port.countReplicas(wait.index));
+    wait.have = Math.max(
+      wait.have,
+      await (wait.shards?.update(wait.count) ?? port.countReplicas(wait.index)),
+    );
   const now = port.monotonic();
   wait.askAt = now + Math.min((now - wait.startedAt) / 2, ASK_MS_MAX);
 }
@@ -90,10 +95,4 @@ export function endReplicaWait(connection: PipelinedConnection, wait: ReplicaWai
   else wait.writeReply(reply, wait.have, wait.index !== null);
   pipeline.endMute();
   port.touch(connection);
-}
-
-/** Returns the quorum size: at least this many voters have every acknowledged write. */
-function majorityOf({ members }: NodeStatus): number {
-  const voters = members.filter(({ role }) => role !== 'learner').length;
-  return Math.floor(voters / 2) + 1;
 }

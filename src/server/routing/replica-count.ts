@@ -1,6 +1,7 @@
 /** The RPC with which a proxy asks the leader how many other nodes have an entry on disk, for WAIT. */
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Engine } from '../engine/engine.ts';
+import type { NodeStatus } from '../status.ts';
 import type { SendRpc } from './deadlines.ts';
 
 export const REPLICA_COUNT_RPC = 'replicas';
@@ -31,4 +32,10 @@ function countHere(engine: Engine, index: number): number {
 
 function numberOf(bytes: Uint8Array): number {
   return Number(Buffer.from(bytes).toString());
+}
+
+/** Returns the quorum size: at least this many voters have every acknowledged write. */
+export function majorityOf({ members }: Pick<NodeStatus, 'members'>): number {
+  const voters = members.filter(({ role }) => role !== 'learner').length;
+  return Math.floor(voters / 2) + 1;
 }

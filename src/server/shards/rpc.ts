@@ -43,6 +43,8 @@ export interface ShardView {
   readonly commonVersion: number;
   /** Missing in releases before 0.6. */
   readonly clusterVersion?: number;
+  /** The size of a quorum. Missing in releases before 0.8, which lack the RPC `replicas`. */
+  readonly majority?: number;
 }
 
 /** Slot ownership according to a shard's log. See `map/fence.ts`. */
@@ -177,6 +179,8 @@ export interface ShardRpcs {
   ];
   /** Reads a lock after a ReadIndex round. The result is null if another shard owns it. */
   lock: [LockQuery, LockView | null];
+  /** Counts the followers that have an entry on disk. A null index stands for all acknowledged writes. */
+  replicas: [{ index: number | null }, { readonly index: number; readonly count: number }];
   /** Returns the data size of each slot, in bytes. */
   weights: [object, readonly number[]];
   /** Reports a proxy's subscribers to one node. The result is false if the report is out of sequence. */

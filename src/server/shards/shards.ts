@@ -51,6 +51,7 @@ import { decodeMessage, encodeMessage, type Message, type RpcRequest, type Shard
 import { RestoredCluster } from './map/restored-cluster.ts';
 import { RemoteKeys } from './proxy/remote-keys.ts';
 import { ShardProxy } from './proxy/shard-proxy.ts';
+import { ReplicaCounts } from './proxy/replica-counts.ts';
 import { ScriptCopier } from './proxy/script-copier.ts';
 import { Sessions } from './proxy/sessions.ts';
 import type { Traffic } from '../traffic.ts';
@@ -78,6 +79,8 @@ export interface ClientPortHooks {
   onLongOutage(shard: string): void;
   /** Returns the connections that access keys and are subject to redirects. */
   redirected(): Iterable<Sender>;
+  /** See `routing/replica-count.ts`. */
+  countReplicas(index: number): Promise<number>;
 }
 
 export class Shards {
@@ -89,6 +92,7 @@ export class Shards {
   readonly owners: SlotOwners;
   readonly proxy: ShardProxy;
   readonly transactions: Transactions;
+  readonly replicaCounts: ReplicaCounts;
   readonly remoteKeys: RemoteKeys;
   readonly crossSlot: CrossSlotCounts = new CrossSlotCounts();
   clients: ClientPortHooks | null = null;
@@ -139,7 +143,9 @@ export class Shards {
       scripts,
       leases,
     });
+    this.replicaCounts = new ReplicaCounts(node, remoteShards);
     this.proxy = new ShardProxy(node, {
+      replicaCounts: this.replicaCounts,
       remoteShards,
       outages,
       shardClient,
@@ -297,6 +303,12 @@ export class Shards {
     }
   }
 
+  async #countReplicas(known: number | null): Promise<{ index: number; count: number }> {
+    if (known === null) await readIndexRound(this.node);
+    const index = known ?? this.node.store.appliedIndex;
+    return { index, count: (await this.clients?.countReplicas(index)) ?? 0 };
+  }
+
   #resultOf(rpc: Exclude<RpcRequest, { type: 'forward' | 'chunk' }>): unknown {
     switch (rpc.type) {
       case 'news':
@@ -321,6 +333,8 @@ export class Shards {
         return this.remoteKeys.respond(rpc);
       case 'lock':
         return this.remoteKeys.respondWithLock(rpc);
+      case 'replicas':
+        return this.#countReplicas(rpc.index);
       case 'weights':
         return this.#weights();
       case 'traffic':

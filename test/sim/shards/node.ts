@@ -155,6 +155,7 @@ export class SimNode {
       slotsChanged: () => this.slotsChanged.notify(),
       deliver: (messages) => world.subscribers.receive(this, messages),
       redirected: () => [],
+      countReplicas: async () => 0,
       arePipelinesOpen: () => world.random.chance(0.2),
       onLongOutage: () => {},
     };

@@ -9,6 +9,7 @@ import { fnv1a } from '../../../store/base/fnv.ts';
 import { FIRST_MAP } from '../../../store/slots/state.ts';
 import type { ClientAddress } from '../../../transport/identity.ts';
 import { hostOf } from '../../addresses.ts';
+import { majorityOf } from '../../routing/replica-count.ts';
 import { Signal, type ShardNode } from '../node.ts';
 import type { Message, PollResult, RpcRequest, ShardView } from '../rpc.ts';
 
@@ -40,6 +41,7 @@ export function viewOf({ engine, settings, store: { shard, format } }: ShardNode
     map: shard.state?.map ?? FIRST_MAP,
     commonVersion: shard.state?.commonVersion ?? 0,
     clusterVersion: format,
+    majority: majorityOf({ members }),
   };
 }
 

@@ -35,6 +35,7 @@ import {
   type Client,
   type FlowControl,
   isBlocking,
+  isWrite,
   type Request,
   type RequestGroup,
 } from '../../engine/request.ts';
@@ -48,6 +49,7 @@ import { type ShardNode, sleep } from '../node.ts';
 import type { Outages } from '../map/outages.ts';
 import { COMBINED_REPLY_BYTES_MAX, type CombinedRead, combinedReadOf } from './combined-reads.ts';
 import type { Receiver } from './relay.ts';
+import type { ReplicaCounts } from './replica-counts.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
@@ -92,6 +94,7 @@ export interface ShardProxyParts {
   readonly outages: Outages;
   readonly shardClient: ShardClient;
   readonly fanOut: FanOutCommands;
+  readonly replicaCounts: ReplicaCounts;
   readonly scripts: ScriptCopier;
   readonly transactions: Transactions;
 }
@@ -169,16 +172,27 @@ export class ShardProxy {
       return served.complete(REPLIED);
     }
     const fanOut = first.kind === 'command' ? this.#parts.fanOut.of(first, isProxied)?.(first) : undefined;
-    if (fanOut !== undefined) return served.complete(await fanOut);
+    if (fanOut !== undefined) {
+      if (isWrite(first))
+        for (const { name } of this.#node.store.shard.state?.shards ?? []) this.#onWrite(served, name);
+      return served.complete(await fanOut);
+    }
     const concurrent = this.#startConcurrently(served);
     if (concurrent !== null) return void (served.isPostponed = await concurrent);
     const combined = this.#combinedReadOf(served);
     if (combined !== null) return this.#runCombined(served, combined);
     const shard = this.#shardOf(first);
-    if (shard === null) return served.complete(await this.#runAcrossShards(first, isProxied));
+    if (shard === null) {
+      if (isWrite(first)) for (const owner of this.#ownersOf(first)) this.#onWrite(served, owner);
+      return served.complete(await this.#runAcrossShards(first, isProxied));
+    }
     const error = this.#rejection(first, isProxied);
     if (error !== null) return served.complete(replyWithError(served.reply, error));
     return this.#runInShard(served, first, shard);
+  }
+
+  #onWrite({ client, isProxied }: ServedGroup, shard: string): void {
+    if (isProxied) this.#parts.replicaCounts.onWrite(client.identity, shard);
   }
 
   /** Runs the first request, and those that follow it to the same shard. */
@@ -193,11 +207,13 @@ export class ShardProxy {
       const end = later.findIndex(needsScripts);
       if (end !== -1) later.length = end;
     }
-    const { left, isPostponed } = await shardClient.run(
-      [first, ...later],
-      () => this.#shardOf(first),
-      served,
-    );
+    const writes = isWrite(first) || later.some(isWrite);
+    const target = (): string | null => {
+      const owner = this.#shardOf(first);
+      if (writes && owner !== null) this.#onWrite(served, owner);
+      return owner;
+    };
+    const { left, isPostponed } = await shardClient.run([first, ...later], target, served);
     served.isPostponed = isPostponed;
     // A migration may have divided the slots of the first request among several shards.
     if (left <= later.length || isPostponed || this.#shardOf(first) === null) return;
