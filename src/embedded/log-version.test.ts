@@ -29,6 +29,15 @@ test.each<[string, number, (store: Store) => unknown]>([
       return store.set('a', '2');
     },
   ],
+  [
+    'a script that only EVAL_RO has cached',
+    6,
+    (store) => {
+      const body = `if ARGV[1] then ${SCRIPT} end`;
+      store.execute(['EVAL_RO', body, 0]);
+      return store.execute(['EVALSHA', sha1(body), 0, 'write']);
+    },
+  ],
   ['a new option', 6, (store) => store.execute(NEW)],
   ['a batch', 6, (store) => store.batch().execute(['JSON.SET', 'j', '$', '[]']).execute(NEW).write()],
   [

@@ -102,7 +102,10 @@ function sourceOf(
   { name }: DataCommand,
   first: string,
 ): string | undefined {
-  if (name.startsWith('evalsha')) return cachedScript(replicated, first.toLowerCase());
+  if (name.startsWith('evalsha')) {
+    const sha = first.toLowerCase();
+    return cachedScript(replicated, sha) ?? replicated.evalScripts.pending.get(sha);
+  }
   if (name.startsWith('fcall')) return functionIndex(meta).functions.get(first.toLowerCase())?.library.code;
   return first;
 }

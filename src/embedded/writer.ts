@@ -11,7 +11,7 @@ import { takeScriptUses } from '../store/commands/scripts.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
 import { noReply } from '../store/reply.ts';
-import { dataCommands } from '../store/table.ts';
+import { callOf, dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
 import { bytesOf } from '../store/types/value.ts';
 import type { BatchResult } from './atomic/batch.ts';
@@ -264,6 +264,7 @@ export class Writer {
   execute(command: DataCommand, args: readonly string[], reply: ValueReply): void {
     const { settings, machine, journal, notifier } = this.#parts;
     if (!notifier.held) this.#checkSizes(command, args);
+    if (command.scriptBy === 'sha') this.#loadIfPending(args[1] ?? '');
     this.#begin();
     // Without a tick, the next one would count time from before a grant or a renewal against the lease.
     const changesLeases = command.name.startsWith('kvorum.lease|');
@@ -464,6 +465,14 @@ export class Writer {
     // No lease can be renewed while writes are impossible, so that time does not count.
     else if (!this.closed) this.leaseTimer.start();
     notifier.deliver();
+  }
+
+  /** A script of EVAL_RO enters the log only when a write needs it. */
+  #loadIfPending(sha: string): void {
+    const body = this.#parts.machine.replicated.evalScripts.pending.get(sha.toLowerCase());
+    if (body === undefined) return;
+    const { command, args } = callOf(['SCRIPT', 'LOAD', body]);
+    this.#run(command, args);
   }
 
   #runUpkeep(call: Call | null): void {

@@ -40,6 +40,7 @@ import {
   respondWithReplicaCount,
 } from './routing/replica-count.ts';
 import { Router } from './routing/router.ts';
+import { replicateScriptUses } from './routing/script-uses.ts';
 import { ClientMemory } from './client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { systemClock } from './clock.ts';
@@ -316,6 +317,7 @@ class Server {
     if (this.#hadWatchers) this.#history.grow();
     const forwarder = (this.#forwarder = this.#newForwarder(driver, transport));
     const router = (this.#router = new Router(driver, forwarder));
+    replicateScriptUses(driver, router, systemClock);
     this.#sender = new RpcTransport(this.#guard);
     const shards = (this.#shards = new Shards({
       engine: driver,

@@ -60,6 +60,8 @@ export interface Context extends StateView {
   readonly sketches: CountedSketches;
   /** Whether the command is a write in a request that will be rolled back if it exceeds a limit. */
   readonly canRollBack: boolean;
+  /** Whether the command is a read whose reply is not stored, so that it may differ between nodes. */
+  readonly isLocalRead?: boolean;
   /** Whether a script has called the command. */
   readonly isInScript?: true;
   /**
@@ -107,6 +109,7 @@ export class StoreContext extends StateView implements Context {
   extraSteps = 0;
   user: string | null = null;
   rejections = 0;
+  isLocalRead = false;
   /** Whether the running command may block its client, and what the client then waits for. */
   mayWait = false;
   waits: Wait | null = null;

@@ -729,6 +729,7 @@ export class StateMachine extends StoreState {
     database: number,
   ): void {
     this.reads.keyspace = this.databases.at(database);
+    this.reads.isLocalRead = !this.#runsOnAllNodes;
     this.reads.scripts = this.#runsOnAllNodes ? this.writes.scripts : this.#scriptReads;
     // Reads on followers use the node's clock, which can be set back.
     const isOver = now >= this.#scriptReadsUntil || now < this.#scriptReadsUntil - SCRIPT_READS_MS;

@@ -36,6 +36,7 @@ export class StoreEvents implements StoreEventHandlers {
     event: [],
     leaseEnded: [],
     leasesAdded: [],
+    scriptRead: [],
     lockBroken: [],
     message: [],
     metaChanged: [],
@@ -129,6 +130,10 @@ export class StoreEvents implements StoreEventHandlers {
 
   dequeued(key: string, lease: number, database: number): void {
     for (const watcher of this.#watchers.dequeued) watcher.dequeued(key, lease, database);
+  }
+
+  scriptRead(sha: string): void {
+    for (const watcher of this.#watchers.scriptRead) watcher.scriptRead(sha);
   }
 
   leasesAdded(): void {

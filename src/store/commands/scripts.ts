@@ -7,7 +7,14 @@ import type { Call, DataCommand, Run } from '../command.ts';
 import { type Context, inputOf } from '../context.ts';
 import { NOT_AN_INTEGER, rejectWith } from '../errors.ts';
 import { keysCountedAt, type KeySpec } from '../key-specs.ts';
-import { cachedScript, flushScripts, loadScript, useScript } from '../scripts/cache.ts';
+import {
+  cachedScript,
+  flushScripts,
+  loadScript,
+  useScript,
+  useScriptInRead,
+  visibleScript,
+} from '../scripts/cache.ts';
 import type { ReplyWriter } from '../reply.ts';
 import type { CommandFinder } from '../scripts/calls.ts';
 import { type CompiledScript, engine, type Prepared } from '../scripts/engine.ts';
@@ -42,7 +49,7 @@ function compiledScript(
 }
 
 /**
- * EVAL and EVALSHA. `readOnly`: their _RO forms, which change nothing and therefore do not cache the script.
+ * EVAL and EVALSHA. `readOnly`: their _RO forms.
  */
 function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run {
   return (context, args, reply) => {
@@ -50,11 +57,11 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     if (bySha && script.length !== SHA1_CHARACTERS) rejectWith(NO_SCRIPT);
     const { keys, rest } = readCounts(args, NOT_AN_INTEGER);
     const sha = bySha ? script.toLowerCase() : sha1OfScript(script);
-    const cached = cachedScript(context.replicated, sha) ?? null;
+    const cached = visibleScript(context, sha) ?? null;
     const body = bySha ? inputOf(context, cached) : (cached ?? script);
     if (body === null) rejectWith(NO_SCRIPT);
     const { image, flags } = compiledScript(context, body);
-    if (readOnly) context.replicated.evalScripts.markRead(sha);
+    if (readOnly) useScriptInRead(context, sha, body);
     else useScript(context, sha, body);
     runFor(
       { finder, context, reply, name: sha, given: script, keys, args: rest, flags, readOnly },
@@ -116,11 +123,11 @@ export function takeScriptUses({ evalScripts }: ReplicatedState): Call | null {
 const runExists: Run = (context, args, reply) => {
   reply.array(args.length - 2);
   for (const sha of args.slice(2))
-    reply.integer(cachedScript(context.replicated, sha.toLowerCase()) === undefined ? 0 : 1);
+    reply.integer(visibleScript(context, sha.toLowerCase()) === undefined ? 0 : 1);
 };
 
-const runShow: Run = ({ replicated }, [, , sha = ''], reply) =>
-  reply.bulk(cachedScript(replicated, sha.toLowerCase()) ?? rejectWith('NOSCRIPT No matching script.'));
+const runShow: Run = (context, [, , sha = ''], reply) =>
+  reply.bulk(visibleScript(context, sha.toLowerCase()) ?? rejectWith('NOSCRIPT No matching script.'));
 
 const runFlush: Run = (context, args, reply) => {
   const mode = (args[2] ?? 'sync').toLowerCase();

@@ -73,6 +73,8 @@ export interface StoreListener {
   dequeued?(key: string, lease: number, database: number): void;
   /** A lease was granted, or this shard has updated its copies of the leases. */
   leasesAdded?(): void;
+  /** A read has run a script that is not cached, or that newer scripts may evict. */
+  scriptRead?(sha: string): void;
   /** A lease has ended, after the changes of its keys and locks. */
   leaseEnded?(id: number): void;
   /** The owned slots, the migrations or the list of shards have changed. */

@@ -9,6 +9,7 @@
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { UndoLog } from '../keyspace/undo-log.ts';
 import { type DigestTerm, digestTermsOf, type StateKind, type StateRecord } from './kind.ts';
+import { PendingScripts } from './pending-scripts.ts';
 
 /** As in Redis. Nodes with different limits would diverge. */
 export const EVAL_SCRIPTS_MAX = 500;
@@ -33,10 +34,14 @@ export class EvalScripts implements StateKind {
   readonly recordTypes: readonly number[] = [RECORD_TYPE];
   /** Evictions since the statistics were reset. Not replicated. */
   evicted = 0;
+  /** Not replicated. */
+  readonly pending: PendingScripts = new PendingScripts();
   readonly #scripts = new Map<string, EvalScript>();
   /** The scripts that reads on this node have used since {@link takeRead}. Not replicated. */
   readonly #read = new Set<string>();
   #bytes = 0;
+  /** The highest stamp with which a script was added. Not replicated. */
+  #addedAt = 0;
   /** The highest stamp of the scripts; null if it has to be searched for. */
   #newest: number | null = 0;
 
@@ -67,8 +72,12 @@ export class EvalScripts implements StateKind {
     if (old === undefined) undo.whenApplied(() => this.#evict());
   }
 
-  markRead(sha: string): void {
-    if (this.#scripts.has(sha)) this.#read.add(sha);
+  /** Returns whether scripts were added since its last recorded use, which brings its eviction closer. */
+  markRead(sha: string): boolean {
+    const script = this.get(sha);
+    if (script === undefined) return false;
+    this.#read.add(sha);
+    return script.stamp < this.#addedAt;
   }
 
   /** Returns the scripts that were marked since the last call, or null if there are none. */
@@ -81,6 +90,10 @@ export class EvalScripts implements StateKind {
 
   #put(sha: string, script: EvalScript | undefined): void {
     const old = this.get(sha);
+    if (old === undefined && script !== undefined) {
+      this.pending.delete(sha);
+      this.#addedAt = Math.max(this.#addedAt, script.stamp);
+    }
     this.#bytes += (script?.body.length ?? 0) - (old?.body.length ?? 0);
     if (script !== undefined && script.stamp >= (this.#newest ?? Infinity)) this.#newest = script.stamp;
     else if (old?.stamp === this.#newest) this.#newest = null;

@@ -80,3 +80,17 @@ test('a migration keeps the loaded scripts, and the most recently used ones of b
   move.finish();
   expect(exist(to, 'loaded', 'source', 'target', 'a0', 'a1')).toEqual([1, 1, 1, 0, 1]);
 });
+
+test('EVAL_RO caches its script for the reads of its node, and leaves the replicated state unchanged', () => {
+  const harness = new Harness(FORMAT_MAX);
+  evaluate(harness, 'first');
+  const digest = harness.store.digest();
+  harness.run('eval_ro', bodyOf('read'), '0');
+  expect(harness.run('evalsha_ro', shaOf('read'), '0')).toBe('read');
+  expect(exist(harness, 'read')).toEqual([1]);
+  expect(harness.store.digest()).toBe(digest);
+  // The other nodes would not find it.
+  expect(harness.run('evalsha', shaOf('read'), '0')).not.toBe('read');
+  harness.run('script', 'flush');
+  expect(exist(harness, 'read')).toEqual([0]);
+});

@@ -14,6 +14,23 @@ export function cachedScript({ meta, evalScripts }: ReplicatedState, sha: string
   return evalScripts.get(sha)?.body ?? meta.get('scripts', sha);
 }
 
+/** Like {@link cachedScript}, and includes the pending scripts if only this node runs the command. */
+export function visibleScript({ replicated, isLocalRead }: Context, sha: string): string | undefined {
+  return (
+    cachedScript(replicated, sha) ??
+    (isLocalRead === true ? replicated.evalScripts.pending.get(sha) : undefined)
+  );
+}
+
+/** Like {@link useScript} for a read, which leaves the change of the cache to a later entry. */
+export function useScriptInRead({ replicated, databases }: Context, sha: string, body: string): void {
+  const { evalScripts } = replicated;
+  if (databases.usage.isPaused) return;
+  if (cachedScript(replicated, sha) === undefined) evalScripts.pending.add(sha, body);
+  else if (!evalScripts.markRead(sha)) return;
+  databases.listener?.scriptRead?.(sha);
+}
+
 export function cachedScriptCount({ meta, evalScripts }: ReplicatedState): number {
   return meta.entries('scripts').size + evalScripts.size;
 }
@@ -41,6 +58,7 @@ export function loadScript(context: Context, sha: string, body: string): void {
   const { meta, evalScripts } = context.replicated;
   if (meta.get('scripts', sha) !== undefined) return;
   if (evalScripts.get(sha) !== undefined) evalScripts.set(sha, undefined, context.databases.undo);
+  evalScripts.pending.delete(sha);
   context.setMeta('scripts', sha, body);
   // Evict old scripts only once the request can no longer be rolled back, because undoing a removal needs a
   // copy of the whole table.
@@ -55,6 +73,7 @@ export function loadScript(context: Context, sha: string, body: string): void {
 export function flushScripts(context: Context): void {
   const { meta, evalScripts, databases } = context.replicated;
   const { undo } = databases;
+  evalScripts.pending.clear();
   for (const sha of evalScripts.shas()) evalScripts.set(sha, undefined, undo);
   if (context.format < FORMAT_OF.scriptEviction) {
     for (const sha of meta.entries('scripts').keys()) context.setMeta('scripts', sha, null);
