@@ -139,6 +139,9 @@ describe('a client that closes its connection', () => {
 describe('a client that closes only its side, directly after its last input', () => {
   beforeEach(() => {
     client.onInput();
+    run(DELAY_MS);
+    client.onInput();
+    run(DELAY_MS / 2);
     client.onEnd(true, true);
     run(2 * DELAY_MS);
   });

@@ -91,11 +91,14 @@ export class ClientWait {
     // The earliest times at which the client may have closed, and may have started to wait.
     const closedAt = isDraining ? startedAt : now;
     const sentAt = this.#since <= endedAt ? Math.min(startedAt, this.#since) : this.#since;
-    const isPrompt = closedAt - this.#lastInputAt < ONE_SHOT_MS && now - sentAt < PAUSE_MS;
+    const mayRetry = this.#isLibrary || now - sentAt >= PAUSE_MS;
+    // Includes the time that this node has taken to parse the last input.
+    const silentMs = closedAt - this.#lastInputAt;
     if (!expectsReplies) this.#state = 'muted';
-    else if (this.#exchanges === 1 && isPrompt && !this.#isLibrary) this.#state = 'oneShot';
+    else if (!mayRetry && this.#exchanges === 1 && silentMs < ONE_SHOT_MS) this.#state = 'oneShot';
+    else if (!mayRetry && mayRead && silentMs < DELAY_MS) this.#state = 'reading';
     else if (closedAt - this.#since >= DELAY_MS) this.abandon();
-    else this.#state = mayRead && isPrompt && !this.#isLibrary ? 'reading' : 'gone';
+    else this.#state = 'gone';
   }
 
   /**
