@@ -113,7 +113,7 @@ export class BackPressure {
     this.#postponed = args;
   }
 
-  /** Whether replies and further requests wait until other nodes count the connection's subscriptions. */
+  /** Whether replies and further requests wait until other nodes know of changed subscriptions. */
   get awaitsReport(): boolean {
     return this.#awaitedReports > 0;
   }

@@ -30,7 +30,7 @@ import type { CommandTable, PortContext, PortSettings, PortStatistics } from '..
 import type { CountPeers } from '../pubsub/count-report.ts';
 import { RemoteCounts } from '../pubsub/remote-counts.ts';
 import { SubscriberCounts } from '../pubsub/subscriber-counts.ts';
-import { Subscriptions } from '../pubsub/subscriptions.ts';
+import { type Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
 import { awaitsChanges, awaitsShard, describeIsolation, isKeyOfShard } from './isolation.ts';
 import { pollReplicas } from './replica-wait.ts';
@@ -587,15 +587,15 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       this.connections.delete(connection.id);
       this.totals.delete(connection);
       this.byUser.delete(connection.identity.user, connection);
-      this.#endSubscriptions(connection);
+      this.endSubscriptions(connection);
       this.engine.activity.monitors.delete(connection);
       if (connection.tracker !== null) this.tracking.end(connection.tracker);
       if (this.connections.size === 0) this.#onEmpty?.();
     });
   }
 
-  #endSubscriptions(connection: Connection): void {
+  endSubscriptions(connection: Subscriber): void {
     this.subscriptions.forget(connection, SUBSCRIPTIONS_PER_TURN);
-    if (connection.subscriptionCount > 0) systemClock.soon(() => this.#endSubscriptions(connection));
+    if (connection.subscriptionCount > 0) systemClock.soon(() => this.endSubscriptions(connection));
   }
 }

@@ -444,9 +444,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     const startedAt = this.port.monotonic();
     activity.begin();
     activity.starts(command, this.identity);
-    const { subscriptionCount } = this;
+    const { size } = this.port.subscriptions;
     runCommand(command, this, args, this.reply);
-    if (this.subscriptionCount !== subscriptionCount) this.backPressure.onSubscriptionsChanged();
+    if (this.port.subscriptions.size !== size) this.backPressure.onSubscriptionsChanged();
     activity.ran(args, this.identity);
     activity.end();
     this.port.localSlices.spend(this, this.port.monotonic() - startedAt);

@@ -297,6 +297,7 @@ function kill(connection: ClientConnection, args: readonly string[], reply: Repl
 
 /** Closes a connection. The calling connection gets its reply first. */
 function end(victim: ClientConnection, asking: ClientConnection): void {
+  asking.port.endSubscriptions(victim);
   if (victim === asking) victim.quit();
   else victim.destroy();
 }

@@ -69,6 +69,7 @@ const specs = withDefaults(shared, [
     since: '1.0.0',
     run(connection, _args, reply) {
       reply.ok();
+      connection.port.endSubscriptions(connection);
       connection.quit();
     },
   },

@@ -169,6 +169,8 @@ export interface PortContext {
    */
   pause(what: 'all' | 'writes', ms: number): void;
   unpause(): void;
+  /** Ends the subscriptions of a connection that closes. Very many take several turns. */
+  endSubscriptions(connection: Subscriber): void;
   /** Stops the node gracefully, as SIGTERM does. */
   shutDown(): void;
   /** Monotonic time in milliseconds. */

@@ -146,6 +146,21 @@ describe('at the client port', () => {
     return { port, acknowledgements, awaitReport, client: await connectTo(port) };
   }
 
+  test.each(['QUIT', 'CLIENT KILL TYPE pubsub'])('the reply to %s waits for the report', async (request) => {
+    const { port, client, acknowledgements, awaitReport } = await connect();
+    client.request('SUBSCRIBE a');
+    await awaitReport();
+    acknowledgements.pop()!();
+    await client.through(':1\r\n');
+    const sender = request === 'QUIT' ? client : await connectTo(port);
+    sender.request(request);
+    await awaitReport();
+    expect([...port.connections.values()].some(({ outputBytes }) => outputBytes > 0)).toBe(true);
+    acknowledgements.pop()!();
+    await sender.expect(request === 'QUIT' ? '+OK' : ':1');
+    expect(await client.closed()).toBe('');
+  });
+
   test.each([['UNSUBSCRIBE'], ['RESET'], ['MULTI', 'UNSUBSCRIBE', 'EXEC']])(
     'replies and later requests wait for the report of %s',
     async (...requests) => {

@@ -53,12 +53,14 @@ export class Subscriptions {
   };
   readonly #patterns = new PrefixIndex<string>();
   #notify: ReadonlySet<string> = new Set();
+  #size = 0;
 
   /** Returns false when the subscriber had this subscription already. */
   subscribe(subscriber: Subscriber, space: Space, name: string): boolean {
     const own = subscriber.subscribed[space];
     if (own.has(name)) return false;
     own.add(name);
+    this.#size += 1;
     subscriber.subscriptionCount += 1;
     subscriber.subscriptionBytes += subscriptionBytes(space, name);
     const names = this.#spaces[space];
@@ -73,6 +75,7 @@ export class Subscriptions {
   /** Returns false when the subscriber did not have this subscription. */
   unsubscribe(subscriber: Subscriber, space: Space, name: string): boolean {
     if (!subscriber.subscribed[space].delete(name)) return false;
+    this.#size -= 1;
     subscriber.subscriptionCount -= 1;
     subscriber.subscriptionBytes -= subscriptionBytes(space, name);
     const names = this.#spaces[space];
@@ -95,9 +98,13 @@ export class Subscriptions {
       }
   }
 
+  /** The number of subscriptions of all subscribers. */
+  get size(): number {
+    return this.#size;
+  }
+
   get isEmpty(): boolean {
-    const { channels, patterns, shards } = this.#spaces;
-    return channels.size + patterns.size + shards.size === 0;
+    return this.#size === 0;
   }
 
   /** Returns the names that have subscribers. */
