@@ -42,6 +42,7 @@ export class PipelinedClient implements Client, FlowControl {
   readonly proxy = true;
   readonly readsHere = false;
   readonly tracker = null;
+  readonly pushes = { hasReady: false };
   readonly transaction = {};
   readonly keyWait = { onReplied(): void {} };
   readonly port: object;
