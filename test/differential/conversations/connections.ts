@@ -3,13 +3,15 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { elements, encode, replyEnd, RespClient } from '../../support/resp-client.ts';
 
+/** Only detects a hang. */
+const HANG_TIMEOUT_MS = 90_000;
 const POLL_MS_MAX = 32;
 
 /** The last frame of a connection that the server has closed. */
 export const CLOSED = '(closed)';
 
 export class HangError extends Error {
-  override message = 'a server did not respond within --timeout';
+  override message = 'a server did not respond';
 }
 
 type Address = { readonly port: number } | { readonly path: string };
@@ -100,8 +102,6 @@ export class Connection {
 /** What distinguishes the runs of one conversation. */
 export interface Target {
   readonly prefix: string;
-  /** Only detects a hang. */
-  readonly timeoutMs: number;
   readonly serverOf: (connection: string) => Server;
 }
 
@@ -144,10 +144,10 @@ export class Connections implements Disposable {
   }
 
   /** Waits for a condition that depends only on the received frames. */
-  async until(condition: () => boolean): Promise<void> {
+  async until(condition: () => boolean, timeoutMs: number = HANG_TIMEOUT_MS): Promise<void> {
     if (condition()) return;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const timer = setTimeout(() => reject(new HangError()), this.#target.timeoutMs);
+    const timer = setTimeout(() => reject(new HangError()), timeoutMs);
     this.#onChange = () => {
       if (condition()) resolve();
     };
@@ -155,8 +155,8 @@ export class Connections implements Disposable {
   }
 
   /** Polls often enough to continue a conversation before the lagging follower has caught up. */
-  async poll(condition: () => Promise<boolean>): Promise<void> {
-    const deadline = performance.now() + this.#target.timeoutMs;
+  async poll(condition: () => Promise<boolean>, timeoutMs: number = HANG_TIMEOUT_MS): Promise<void> {
+    const deadline = performance.now() + timeoutMs;
     for (let delayMs = 1; !(await condition()); delayMs = Math.min(2 * delayMs, POLL_MS_MAX)) {
       if (performance.now() > deadline) throw new HangError();
       await sleep(delayMs);

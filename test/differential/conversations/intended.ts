@@ -49,6 +49,9 @@ export const INTENDED: readonly Intended[] = [
   },
   {
     where: 'messages from another shard',
+    // These two publishers never subscribe, so no message races with their replies.
+    omits: ({ connection, request }, { isWithinMain }) =>
+      !isWithinMain && request.includes('PUBLISH ') && !['a', 'y'].includes(connection),
     arrivesLate: ({ request }, { isWithinMain }) => !isWithinMain && /PUBLISH |%observed/.test(request),
   },
   {

@@ -93,9 +93,9 @@ async function findDifference(
   if (conversation.isExclusive) await reset(deployment);
   const prefix = `${placed.tag}${++runs}:`;
   const allowances = new Allowances(rules, placed);
-  const recording = await record(conversation, { prefix, timeoutMs, serverOf: () => redis }, allowances);
+  const recording = await record(conversation, { prefix, serverOf: () => redis }, allowances);
   for (const transcript of recording.transcripts.values()) frames += transcript.length;
-  return replay(conversation, recording, { prefix, timeoutMs, serverOf: placed.serverOf }, allowances);
+  return replay(conversation, recording, { prefix, serverOf: placed.serverOf }, allowances, timeoutMs);
 }
 
 /** Runs the trials concurrently, and then the exclusive ones in turn. */
@@ -165,7 +165,9 @@ async function compare(deployment: Deployment, placement: Placement): Promise<vo
     if (difference === null) return;
     const symptom = symptomOf(difference);
     if (!failures.some((known) => symptomOf(known.difference) === symptom))
-      console.log(`${placement}, seed ${trial.seed}: ${symptom}`);
+      console.log(
+        `${placement}, seed ${trial.seed}: ${symptom}: ${difference.actual}`.slice(0, FRAME_CHARACTERS_MAX),
+      );
     failures.push({ ...trial, difference });
   });
   const seconds = Math.round((performance.now() - started) / 1000);

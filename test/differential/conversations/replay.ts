@@ -37,14 +37,16 @@ export async function replay(
   recording: Recording,
   target: Target,
   allowances: Allowances,
+  timeoutMs: number,
 ): Promise<Difference | null> {
-  using player = new Player(recording, target, allowances);
+  using player = new Player(recording, target, allowances, timeoutMs);
   return await player.run(conversation);
 }
 
 class Player implements Disposable {
   readonly #recording: Recording;
   readonly #allowances: Allowances;
+  readonly #timeoutMs: number;
   readonly #connections: Connections;
   readonly #received = new Map<string, string[]>();
   /** The topics that each connection has used. */
@@ -54,7 +56,8 @@ class Player implements Disposable {
   #started = 0;
   #difference: Difference | null = null;
 
-  constructor(recording: Recording, target: Target, allowances: Allowances) {
+  constructor(recording: Recording, target: Target, allowances: Allowances, timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
     this.#recording = recording;
     this.#allowances = allowances;
     this.#connections = new Connections(target, (name, frame) => this.#compare(name, frame));
@@ -98,10 +101,14 @@ class Player implements Disposable {
   async #await(name: string, frames: number, isBlocked: boolean): Promise<void> {
     const received = this.#received.get(name)!;
     try {
-      await this.#connections.until(() => this.#difference !== null || received.length >= frames);
+      await this.#connections.until(
+        () => this.#difference !== null || received.length >= frames,
+        this.#timeoutMs,
+      );
       if (isBlocked)
         await this.#connections.poll(
           async () => this.#difference !== null || (await this.#connections.get(name).state()) === 'blocked',
+          this.#timeoutMs,
         );
     } catch (error) {
       if (!(error instanceof HangError)) throw error;
