@@ -93,7 +93,10 @@ export class Deployment implements AsyncDisposable {
     };
   }
 
-  /** Returns the nodes' last warnings. A node that was paused or has lost its leader explains many differences. */
+  /**
+   * Returns the nodes' last warnings. A node that was paused or has lost its leader explains many
+   * differences.
+   */
   warnings(): string[] {
     return [...this.#sharded.shards.values()].flatMap((cluster) =>
       cluster.nodes.flatMap((node) =>

@@ -39,7 +39,7 @@ export const INTENDED: readonly Intended[] = [
     where: 'a closed connection',
     barrier: (step, { hasFollowers }) =>
       hasFollowers &&
-      (step.kind === 'close' || (step.kind === 'send' && /^(?:QUIT|CLIENT KILL)/.test(step.request)))
+      (step.kind === 'close' || (step.kind === 'send' && step.request.startsWith('CLIENT KILL')))
         ? 'SUBSCRIBE %barrier; UNSUBSCRIBE %barrier; DEL %barrier'
         : null,
   },

@@ -83,6 +83,9 @@ class Recorder implements Disposable {
     const blocked = [...this.#pending.values()];
     if (step.kind === 'send') {
       if (this.#pending.has(name) || this.#allowances.omits(step, blocked)) return;
+      // A client that is killed loses the output that it has not been sent.
+      if (step.request.startsWith('CLIENT KILL'))
+        await this.#take({ kind: 'await', connection: name.toLowerCase() }, at);
       this.#pending.set(name, step);
       this.#connections.send(name, `${step.request}; PING ${MARKER}`);
       await this.#complete(step);
