@@ -36,6 +36,12 @@ export const INTENDED: readonly Intended[] = [
       request.startsWith('XADD ') && blocked.some((other) => other.request.startsWith('XREAD ')),
   },
   {
+    where: 'a blocked `XREADGROUP`',
+    arrivesLate: ({ request }, _layout, blocked) =>
+      /^(?:DEL %stream|XGROUP DESTROY)/.test(request) &&
+      blocked.some((other) => other.request.startsWith('XREADGROUP ')),
+  },
+  {
     where: 'a closed connection',
     barrier: (step, { hasFollowers }) =>
       hasFollowers &&
