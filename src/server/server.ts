@@ -54,6 +54,9 @@ import { ReplyStreams } from './routing/reply-streams.ts';
 import { DeadlineChecker, Deadlines, type SendRpc, TRANSIT_MS_MAX } from './routing/deadlines.ts';
 import { Forwarder } from './routing/follower.ts';
 import { ownShard } from './routing/target.ts';
+import { WAITS_RPC } from './routing/wait-codec.ts';
+import { WaitRegistrar } from './routing/wait-registrar.ts';
+import { WaitRegistry } from './routing/wait-registry.ts';
 import { addBootstrapRoute, type BootstrapNode, type InitialLog } from './cluster/bootstrap.ts';
 import { countPeerId, countPeersOf, respondToCountReport } from './cluster/count-peers.ts';
 import { COUNT_REPORT_RPC, ENCODED_REPORT_BYTES_MAX } from './pubsub/count-report.ts';
@@ -318,6 +321,13 @@ class Server {
     const forwarder = (this.#forwarder = this.#newForwarder(driver, transport));
     const router = (this.#router = new Router(driver, forwarder));
     replicateScriptUses(driver, router, systemClock);
+    const registrar = new WaitRegistrar({
+      engine: driver,
+      clock: systemClock,
+      ask: (to, rpc, signal) => transport.ask(to, WAITS_RPC, rpc, signal),
+      interruptions: this.#interruptions,
+    });
+    this.#timers.push(registrar.start());
     this.#sender = new RpcTransport(this.#guard);
     const shards = (this.#shards = new Shards({
       engine: driver,
@@ -520,6 +530,11 @@ class Server {
     transport.serve(this.#http, REPLICA_COUNT_RPC, REPLICA_COUNT_BYTES_MAX, async (rpc) =>
       respondWithReplicaCount(this.#memberDriver(), rpc),
     );
+    let waits: WaitRegistry | undefined;
+    transport.serve(this.#http, WAITS_RPC, forwardedBytesMax(maxRequestBytes), async (rpc, isAbandoned) => {
+      waits ??= new WaitRegistry({ engine: this.#memberDriver(), users: this.#users, clock: systemClock });
+      return waits.respond(rpc, isAbandoned);
+    });
     const deadlines = new DeadlineChecker(systemClock, this.#interruptions);
     transport.serve(this.#http, FORWARD_RPC, forwardedBytesMax(maxRequestBytes), async (rpc, isAbandoned) =>
       deadlines.respond(this.#memberDriver(), rpc, (requests, withdrawable) =>

@@ -46,9 +46,16 @@ type Resolved =
 /** Called before the request at a position of the entry runs. See {@link RequestFilter}. */
 type PositionFilter = (position: number) => ReturnType<RequestFilter>;
 
+/** Knows the blocked clients of this node that the leader serves. */
+export interface TicketHolder {
+  /** If the ticket is that of such a client, runs its call in the open entry and returns true. */
+  runTicket(ticket: string, call: Call): boolean;
+}
+
 /** The methods of `StateMachine` that are needed to apply a log entry. */
 interface EntryTarget {
   readonly databases: Databases;
+  readonly ticketHolder: TicketHolder | null;
   allowance: Allowance | null;
   beginEntry(index: number, time: number, format: number): void;
   endEntry(): void;
@@ -111,6 +118,7 @@ export function applyOperations(
   filter?: PositionFilter,
 ): void {
   let database = 0;
+  let ticket: string | null = null;
   for (let at = 0; at < runs.length; at++) {
     const run = runs[at] as Resolved;
     if (at % PREFETCHED_MAX === 0) prefetch(store.databases.at(database), runs, at, likelyKey);
@@ -118,6 +126,7 @@ export function applyOperations(
     else if (run.kind === 'allowance') store.allowance = run;
     else if (run.kind === 'unlimited') store.liftStepLimit();
     else if (run.kind === 'databases') store.databases.count = run.count;
+    else if (run.kind === 'ticket') ticket = run.ticket;
     else if (run.kind === 'skip') continue;
     else {
       const verdict = filter === undefined || filter(at);
@@ -126,8 +135,10 @@ export function applyOperations(
       else if (run.kind === 'expire') store.expire(run.keys, database);
       else if (run.kind === 'evict') store.evict(run.keys, database);
       else if (run.kind === 'put') store.put(run.key, run.value, run.expiresAt);
-      else if (run.kind === 'wait') wait(store, { ...run, database }, at, filter);
-      else applyWrite(store, run, noReply, database, format);
+      else if (run.kind === 'wait') wait(store, { ...run, database }, ticket, at, filter);
+      else if (run.kind !== 'command' || !runForOwnClient(store, ticket, run))
+        applyWrite(store, run, noReply, database, format);
+      ticket = null;
     }
     store.serveWaiting();
   }
@@ -176,11 +187,22 @@ function skip(store: EntryTarget, run: Resolved): void {
     store.executeOnce(run.once, true, noReply, (reply) => reply.error(SKIPPED));
 }
 
-function wait(store: EntryTarget, call: Omit<WaitingCall, 'run'>, at: number, filter?: PositionFilter): void {
+function runForOwnClient({ ticketHolder }: EntryTarget, ticket: string | null, call: Call): boolean {
+  return ticket !== null && ticketHolder?.runTicket(ticket, call) === true;
+}
+
+function wait(
+  store: EntryTarget,
+  call: Omit<WaitingCall, 'run'>,
+  ticket: string | null,
+  at: number,
+  filter?: PositionFilter,
+): void {
   store.waitInEntry(call, (args) => {
     // Report the blocked command to the filter each time it runs. Otherwise, if it crashed the process, the
     // crash would be blamed on the write that unblocked it.
     filter?.(at);
+    if (runForOwnClient(store, ticket, { command: call.command, args })) return null;
     return store.executeOrWait(call.command, args, noReply, call.database);
   });
 }

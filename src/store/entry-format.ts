@@ -115,9 +115,9 @@ export const FORMAT_OF = {
   /** The scripts that EVAL caches are limited in number. */
   scriptEviction: 10,
 
-  /**
-   * Members forward requests over a long-lived connection, and blocked clients wait in the leader's queue.
-   */
+  /** The blocked consumers of followers wait in the leader's queues, and entries name them by tickets. */
+  waitsAtLeader: 11,
+  /** Members forward requests over a long-lived connection. */
   forwardingChannel: 11,
   /** Nodes report the numbers of their subscribers to each other. */
   subscriberCounts: 11,

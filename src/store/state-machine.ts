@@ -19,7 +19,7 @@
  * has passed. The log decides when its memory is freed (by a write that accesses the key, or by an expiry
  * operation), so even the number of keys is the same on every node.
  */
-import { applyBatch, type CallObserver } from './apply-batch.ts';
+import { applyBatch, type CallObserver, type TicketHolder } from './apply-batch.ts';
 import { meter, RequestStopped } from './base/meter.ts';
 import {
   type Allowance,
@@ -79,6 +79,7 @@ const UNOBSERVED: CallObserver = { starts: () => {}, ran: () => {} };
 
 /** Runs entries and reads. {@link StoreState} holds the data that they work on. */
 export class StateMachine extends StoreState {
+  ticketHolder: TicketHolder | null = null;
   /** Number of commands of the entry that were run. */
   #ordinal = 0;
   /**

@@ -330,11 +330,13 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   get blocked(): boolean {
-    return this.keyWait.begun || this.#isWaiting;
+    return this.keyWait.possible ? this.keyWait.isBlocked : this.#isWaiting;
   }
 
   get isBusy(): boolean {
-    return this.touched || (this.keyWait.waiter === null && (this.blocked || !this.pipeline.idle));
+    return (
+      this.touched || (this.keyWait.waiter === null ? this.blocked || !this.pipeline.idle : !this.blocked)
+    );
   }
 
   get #isWaiting(): boolean {
@@ -640,7 +642,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.identity.wait.onEnd(this.pipeline.expectsReplies, true);
     // A blocked client that has closed its side is disconnected, unless it is waiting for the node to start.
     const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
-    if (this.#isWaiting && !awaitsStart) this.destroy();
+    // It sees the close only when the leader can no longer serve it.
+    if (this.keyWait.waiter?.isAtLeader === true) this.quit();
+    else if (this.#isWaiting && !awaitsStart) this.destroy();
     else this.port.touch(this);
   }
 

@@ -42,9 +42,10 @@ export class KeyWait {
   /** The command in progress, as the client sent it. */
   #request: CommandRequest | null = null;
   /** The pending request, while it is blocked on a key. */
-  waiter: Pick<Waiter, 'end' | 'bytes'> | null = null;
+  waiter: (Pick<Waiter, 'end' | 'bytes'> & Partial<Pick<Waiter, 'isAtLeader' | 'isInTransit'>>) | null = null;
   /** How to end the wait, if it was cancelled before it started. */
   #ending: Ending | null = null;
+  #leftLeader: PromiseWithResolvers<void> | null = null;
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
@@ -58,6 +59,19 @@ export class KeyWait {
   /** Whether that command is submitted, and everything before it has run. */
   get begun(): boolean {
     return this.#state === 'submitted' && this.#connection.pipeline.length <= this.#copies;
+  }
+
+  /**
+   * Whether the client has its place among the blocked ones. A place in this node's next entry is as good.
+   */
+  get isBlocked(): boolean {
+    if (this.waiter !== null) return this.waiter.isInTransit !== true;
+    return this.begun && this.#connection.pipeline.route === 'log';
+  }
+
+  /** Resolves when the client is no longer in the queue of another node; null if it is in none. */
+  whenLeftLeader(): Promise<void> | null {
+    return this.waiter?.isAtLeader === true ? (this.#leftLeader ??= Promise.withResolvers()).promise : null;
   }
 
   /** The keys that the client is blocked on. */
@@ -180,6 +194,8 @@ export class KeyWait {
   /** Called when all pending requests have their replies. */
   onReplied(): void {
     this.waiter = null;
+    this.#leftLeader?.resolve();
+    this.#leftLeader = null;
     // A command that was deferred is buffered again.
     if (this.#state !== 'submitted' || this.#copies > 1 || this.#connection.pipeline.hasBuffered) return;
     this.#request = null;

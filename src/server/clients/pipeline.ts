@@ -36,7 +36,7 @@ const GROUP_LENGTH_MIN = 64;
 
 export interface PipelinedConnection extends ConnectionCore {
   readonly pipeline: Pipeline;
-  readonly keyWait: { onReplied(): void };
+  readonly keyWait: ConnectionCore['keyWait'] & { onReplied(): void };
 }
 
 export class Pipeline implements GroupOwner<Request>, ReorderBuffer {

@@ -270,11 +270,24 @@ function unblock(connection: ClientConnection, args: readonly string[], reply: R
   else {
     const target = connection.port.connections.get(Number(id));
     const ending = how === 'timeout' ? TIMED_OUT : UNBLOCKED;
-    if (target?.unblock(ending) === true) reply.integer(1);
+    if (target?.unblock(ending) === true)
+      replyAfterWaits(connection, [target], reply, (later) => later.integer(1));
     else if (target === undefined || connection.inTransaction) reply.integer(0);
     // The sockets of one turn are read in any order: a BLPOP that came first may still be unread.
     else connection.later(endOfTurn((later) => later.integer(target.unblock(ending) ? 1 : 0)));
   }
+}
+
+/** Replies when the leader knows that the waits of `ended` are over, so that no later write serves them. */
+function replyAfterWaits(
+  connection: ClientConnection,
+  ended: readonly ClientConnection[],
+  reply: ReplyWriter,
+  write: (reply: ReplyWriter) => void,
+): void {
+  const pending = ended.flatMap(({ keyWait }) => keyWait.whenLeftLeader() ?? []);
+  if (pending.length === 0 || connection.inTransaction) write(reply);
+  else connection.later(Promise.all(pending).then(() => write));
 }
 
 // --- CLIENT KILL -------------------------------------------------------------------------------------------
@@ -285,14 +298,14 @@ function kill(connection: ClientConnection, args: readonly string[], reply: Repl
     const victim = connections.find(({ remoteAddress }) => remoteAddress === args[2]);
     if (victim === undefined) reply.error('ERR No such client');
     else {
-      reply.ok();
       end(victim, connection);
+      replyAfterWaits(connection, [victim], reply, (later) => later.ok());
     }
     return;
   }
   const victims = matching(connection, args, true);
-  reply.integer(victims.length);
   for (const victim of victims) end(victim, connection);
+  replyAfterWaits(connection, victims, reply, (later) => later.integer(victims.length));
 }
 
 /** Closes a connection. The calling connection gets its reply first. */

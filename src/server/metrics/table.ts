@@ -270,7 +270,7 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
   {
     name: 'kvorum_blocked_clients',
     help: 'Clients that are blocked on a key, as in BLPOP.',
-    read: ({ driver }) => driver?.blocked.size,
+    read: ({ driver }) => driver?.blocked.ownClients,
   },
   {
     name: 'kvorum_connections_total',

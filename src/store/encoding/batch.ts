@@ -19,6 +19,7 @@
  * allowance   (kind 9) := data  memory  held  offHeap      bytes for the requests after it, see `budget.ts`
  * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
  * unlimited  (kind 11)                            the requests after it have passed a dry run: no step limit
+ * ticket     (kind 12) := string                  the next operation serves this blocked client of a follower
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -38,7 +39,7 @@
  * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; two-phase commit |
  * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
- * | 11 | no new syntax; members forward requests over a long-lived connection |
+ * | 11 | kind 12 |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -73,6 +74,7 @@ const KIND = {
   allowance: 9,
   skip: 10,
   unlimited: 11,
+  ticket: 12,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -110,6 +112,7 @@ export type Operation =
   | ({ readonly kind: 'allowance' } & Allowance)
   | ({ readonly kind: 'skip' } & RequestId)
   | { readonly kind: 'unlimited' }
+  | { readonly kind: 'ticket'; readonly ticket: string }
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -222,6 +225,13 @@ export class BatchEncoder {
     );
     this.#addKeys(KIND.wait, keys);
     writeArguments(this.#writer, args);
+  }
+
+  addTicket(ticket: string): void {
+    invariant(this.format >= FORMAT_OF.waitsAtLeader, 'the format of this entry is too old for a ticket');
+    this.#operations++;
+    this.#writer.byte(KIND.ticket);
+    this.#writer.string(ticket);
   }
 
   /** Adds keys that have expired on the leader. Each node removes those that have expired there, too. */
@@ -390,6 +400,9 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     case KIND.unlimited:
       if (head !== KIND.unlimited || format < FORMAT_OF.stepLimit) break;
       return { kind: 'unlimited' };
+    case KIND.ticket:
+      if (head !== KIND.ticket || format < FORMAT_OF.waitsAtLeader) break;
+      return { kind: 'ticket', ticket: reader.string('a ticket') };
     case KIND.skip:
       if (head !== KIND.skip || format < FORMAT_OF.skips) break;
       return { kind: 'skip', ...readSkip(reader) };

@@ -20,6 +20,8 @@ export type RequestOutcome =
 
 export interface ClientRequest {
   readonly lane: Lane;
+  /** Whether the request goes to a random node, which forwards it. */
+  readonly isProxied?: boolean;
   readonly make: (session: Session) => Request;
   /** Timeout in ms after which the client closes its connection. May be infinite. */
   readonly timeoutMs: number;
@@ -71,6 +73,14 @@ export abstract class Caller {
     return this.#pending === null ? [] : (this.#session?.awaited ?? []);
   }
 
+  /** The follower at which the client is blocked, although only a leader can serve it. */
+  get strandedAt(): Machine | null {
+    const session = this.#session;
+    return this.waits && session?.isProxied === false && session.machine.node?.role.name !== 'leader'
+      ? session.machine
+      : null;
+  }
+
   get waits(): boolean {
     return this.awaited.length > 0;
   }
@@ -108,6 +118,7 @@ export abstract class Caller {
     const { random } = this;
     const { schedule } = this.world;
     this.#pending = request;
+    if (request.isProxied === true) this.#switchToRandomNode();
     this.#requestNumber += 1;
     const requestNumber = this.#requestNumber;
     const isOpen = (): boolean => requestNumber === this.#requestNumber && this.#pending !== null;
@@ -120,7 +131,7 @@ export abstract class Caller {
     });
   }
 
-  #arrive({ lane, make }: ClientRequest): void {
+  #arrive({ lane, make, isProxied = false }: ClientRequest): void {
     const { driver } = this.#target;
     if (driver === null) {
       this.#switchToRandomNode();
@@ -128,7 +139,10 @@ export abstract class Caller {
       return;
     }
     const session = this.#session ?? this.#connect();
-    driver.submit(lane, make(session));
+    session.isProxied = isProxied;
+    const request = make(session);
+    if (isProxied) this.#target.proxy?.submit(request);
+    else driver.submit(lane, request);
   }
 
   #connect(): Session {

@@ -33,6 +33,8 @@ import { MachineClock } from './clock.ts';
 import { newProgram, type Program, sharedProgram } from './copies.ts';
 import type { NodeScenario } from './coverage.ts';
 import { PeersOf } from './peers.ts';
+import type { NodeProxy } from './proxy.ts';
+import { rpcsOf } from './rpcs.ts';
 import { Shadow } from './shadow.ts';
 import { Disk } from './storage.ts';
 import type { NodeWorld } from './world.ts';
@@ -76,6 +78,7 @@ export class Machine implements Subject, Process {
   /** Set once the node has finished starting. */
   driver: Driver | null = null;
   lockWaits: LockWaits | null = null;
+  proxy: NodeProxy | null = null;
   wal: Wal | null = null;
   store: StateMachine | null = null;
   /** The Raft core. Set after its first step. */
@@ -227,6 +230,7 @@ export class Machine implements Subject, Process {
     this.store = store;
     this.driver = driver;
     this.lockWaits = program.lockWaitsOf(driver, clock);
+    this.proxy = program.proxyOf(id, driver, clock, (name) => rpcsOf(world, this, name));
     for (const { id: peer } of world.machines)
       if (peer !== id) driver.onPeerFacts(peer, { host: peer, port: 1, logFormat: FORMAT_MAX, settings: '' });
     driver.connectPeers();
@@ -283,6 +287,7 @@ export class Machine implements Subject, Process {
     this.isStopping = false;
     this.driver = null;
     this.lockWaits = null;
+    this.proxy = null;
     this.wal = null;
     this.store = null;
     this.node = null;

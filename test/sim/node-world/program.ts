@@ -6,6 +6,7 @@ export { Driver } from '../../../src/server/engine/driver.ts';
 export { restoreStore } from '../../../src/server/engine/snapshotter.ts';
 export { isSkipRecord } from '../../../src/server/rescue/skip-records.ts';
 export { lockWaitsOf, queuedLock } from './lock-waits.ts';
+export { proxyOf } from './proxy.ts';
 export { StateMachine } from '../../../src/store/state-machine.ts';
 export { Wal } from '../../../src/wal/wal.ts';
 export { callOf } from './calls.ts';

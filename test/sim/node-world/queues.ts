@@ -100,6 +100,11 @@ export class Queues {
     this.#queue(name).missedReply += 1;
   }
 
+  /** Records that such a consumer has taken none after all. */
+  tookNothing(name: string): void {
+    this.#queue(name).missedReply -= 1;
+  }
+
   /** Checks an element of a ring that was moved. */
   moved(name: string, text: string): void {
     const { fate } = this.#element(name, text);

@@ -35,6 +35,10 @@ export class Session implements Client {
   readonly flowControl = null;
   readonly group = null;
   watches: readonly Watch[] = [];
+  /** Whether blocking commands are forwarded instead of being redirected. */
+  isProxied = false;
+  /** Called if the client has left, and has certainly not been served. */
+  onCancelled: (() => void) | null = null;
   #block: ((outcome: Blocked) => void) | null = null;
   readonly #listener: SessionListener;
   #waiter: Waiter | null = null;
@@ -51,8 +55,13 @@ export class Session implements Client {
     return this.#waiter?.keys ?? [];
   }
 
+  get waiter(): Waiter | null {
+    return this.#waiter;
+  }
+
   complete(request: Request, outcome: Outcome): void {
     if (outcome.kind === 'blocked') return this.#block?.(outcome);
+    if (outcome.kind === 'cancelled') this.onCancelled?.();
     if (outcome.kind === 'watched') this.watches = outcome.watches;
     if (outcome.kind === 'replied' && outcome.repeated) this.#listener.repeated();
     const { driver, id } = this.machine;
@@ -114,10 +123,16 @@ export class Session implements Client {
   }
 
   #wait(request: CommandRequest, wait: Wait, seen: readonly Watch[]): void {
-    const { driver } = this.machine;
+    const { driver, proxy } = this.machine;
     if (this.#closed || driver === null) return this.complete(request, LOST);
     const submit = request.command.write ? (retry: Request): void => driver.submit('log', retry) : null;
-    this.#waiter = driver.blocked.add({ request, wait, submit, seen });
+    this.#waiter = driver.blocked.add({
+      request,
+      wait,
+      seen,
+      submit: this.isProxied ? proxy!.submit : submit,
+      anyLeader: this.isProxied,
+    });
     if (this.#waiter !== null) return;
     this.reply.error(busy(driver.blocked.bytes));
     this.complete(request, REPLIED);

@@ -182,7 +182,8 @@ export class WaitingClient extends Caller {
     const floors = new Map(from.map((key) => [key, queues.floor(key)]));
     const waits = call(...args).command.flags.includes('blocking');
     if (waits) coverage.count('commands that may wait');
-    return this.#request(['log', args, waits], timeoutMs, (reply) => {
+    const isProxied = waits && this.random.chance(0.5);
+    const request = this.#request(['log', args, waits], timeoutMs, (reply) => {
       if (reply.kind === 'unknown') for (const key of from) queues.missedReply(key);
       if (reply.kind !== 'reply') return;
       if (reply.reply instanceof Error) {
@@ -197,6 +198,11 @@ export class WaitingClient extends Caller {
         if (queue === LAST_QUEUE) this.#last = 'got';
       }
     });
+    const make: ClientRequest['make'] = (session) => {
+      session.onCancelled = () => from.forEach((key) => queues.tookNothing(key));
+      return request.make(session);
+    };
+    return { ...request, make, isProxied };
   }
 
   #failed(message: string, args: readonly string[]): void {

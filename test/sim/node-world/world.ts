@@ -260,11 +260,11 @@ export class NodeWorld {
     if (this.#disturbed) await this.settle();
     if (this.#changed !== null) this.#compareStore(this.#changed);
     this.onSettled?.();
-    for (const { id, driver, node } of this.machines)
+    for (const { strandedAt } of this.waiters)
       check(
-        driver === null || node?.role.name === 'leader' || driver.blocked.size === 0,
+        strandedAt === null,
         'LV',
-        () => `${driver?.blocked.size} clients are still blocked on ${id}, which is not the leader`,
+        () => `a client is still blocked on ${strandedAt?.id}, which is not the leader`,
       );
     if (this.failure !== null) throw this.failure;
   }

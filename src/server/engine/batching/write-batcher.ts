@@ -364,6 +364,7 @@ export class WriteBatcher {
       if (request.kind === 'transaction')
         encoder.addTransaction(request.calls, request.watches, request.once);
       if (request.kind !== 'command') continue;
+      if (request.waits?.ticket !== undefined) encoder.addTicket(request.waits.ticket);
       // In older log formats, a read with an idempotency identifier is logged as an empty transaction that
       // carries only its sequence number.
       if (!request.command.write && format < FORMAT_OF.replyOnlyCalls)

@@ -10,9 +10,10 @@
  *                              └───────────────nothing──────────────────┘
  * ```
  *
- * Only this node knows its blocked clients. A leader adds them to an entry whose writes may produce data for
- * them (`feeds.ts`), and they are served right after the write (`entry-waits.ts`). Clients whose data was not
- * predicted, and clients blocked on a follower, are served by a retry in a later entry. A retry is a write
+ * The queues are not replicated. Followers put their consumers into those of the leader: see
+ * `routing/wait-registrar.ts`. The leader adds clients to an entry whose writes may produce data for them
+ * (`feeds.ts`), and they are served right after the write (`entry-waits.ts`). Clients whose data was not
+ * predicted, and those that no leader has taken, are served by a retry in a later entry. A retry is a write
  * like any other, and one that finds nothing changes nothing.
  *
  * Clients are served in arrival order. A changed key wakes no more clients than it may have data for: as many
@@ -102,6 +103,24 @@ export interface Waiting {
   readonly ended?: () => void;
   /** For a key of another shard: returns the error that ends the wait, or a function that submits retries. */
   readonly elsewhere?: (key: string) => string | Submit;
+  /** Set if the client is connected to a follower. Its wait ends when that node is not reachable. */
+  readonly origin?: { readonly ticket: string; readonly isReachable: () => boolean };
+}
+
+/** The leader's wait queues, as a follower sees them. */
+export interface LeaderQueue {
+  /** Returns false if the client has to wait here. Otherwise `release` or `finish` is called later. */
+  add(waiter: Waiter): boolean;
+  /** Asks for the release of a client, which may still be served first. */
+  remove(waiter: Waiter): void;
+  /** Whether the leader has yet to confirm that it has the client. */
+  isAdding(waiter: Waiter): boolean;
+}
+
+/** What the queues of all databases share. */
+interface QueueOwner {
+  readonly leaderQueue: LeaderQueue | null;
+  onRemoved(waiter: Waiter): void;
 }
 
 type Submit = (request: Request) => void;
@@ -116,6 +135,8 @@ interface WaitQueue {
   readonly takes: 'elements' | 'groupEntries' | 'nothing';
   readonly group: string;
   readonly waiters: Set<Waiter>;
+  /** How many further clients wait in the leader's queue. Changes here do not concern them. */
+  atLeader: number;
   /** How many of the clients were woken for this key and have a retry pending. */
   pendingRetries: number;
   /** Cancels the next check for idle entries. */
@@ -123,13 +144,15 @@ interface WaitQueue {
 }
 
 /** All blocked clients of this node. */
-export class BlockedClients {
+export class BlockedClients implements QueueOwner {
+  leaderQueue: LeaderQueue | null = null;
   readonly #store: StateMachine;
   readonly #clock: Clock;
   readonly #waiters = new Set<Waiter>();
   readonly #byDatabase = new Map<number, WaitQueues>();
   #bytes = 0;
   #arrivals = 0;
+  #ownClients = 0;
 
   constructor(options: { store: StateMachine; clock: Clock; events: StoreEvents }) {
     this.#store = options.store;
@@ -145,9 +168,13 @@ export class BlockedClients {
     });
   }
 
-  /** How many clients wait. */
+  /** How many clients wait, including those of followers. */
   get size(): number {
     return this.#waiters.size;
+  }
+
+  get ownClients(): number {
+    return this.#ownClients;
   }
 
   /** Number of keys that clients wait for. */
@@ -155,7 +182,7 @@ export class BlockedClients {
     return [...this.#byDatabase.values()].reduce((sum, queues) => sum + queues.keys, 0);
   }
 
-  /** Estimated memory of the blocked clients, in bytes. */
+  /** Estimated memory of this node's own blocked clients, in bytes. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -163,15 +190,22 @@ export class BlockedClients {
   /** Adds a blocked client. Returns `null` if that would exceed {@link BLOCKED_BYTES_MAX}. */
   add(waiting: Waiting): Waiter | null {
     const { database = 0 } = waiting.request;
-    const queues =
-      this.#byDatabase.get(database) ?? new WaitQueues(this.#store, this.#clock, database, this.#onRemoved);
+    const queues = this.#byDatabase.get(database) ?? new WaitQueues(this.#store, this.#clock, database, this);
     this.#byDatabase.set(database, queues);
     const waiter = new Waiter(queues, waiting, this.#arrivals++);
-    if (this.#bytes > 0 && this.#bytes + waiter.bytes > BLOCKED_BYTES_MAX) return null;
-    this.#bytes += waiter.bytes;
+    if (waiting.origin === undefined) {
+      if (this.#bytes > 0 && this.#bytes + waiter.bytes > BLOCKED_BYTES_MAX) return null;
+      this.#bytes += waiter.bytes;
+      this.#ownClients++;
+    }
     this.#waiters.add(waiter);
     queues.add(waiter, waiting);
+    waiter.offerToLeader();
     return waiter;
+  }
+
+  offerToLeader(): void {
+    for (const waiter of this.#waiters) waiter.offerToLeader();
   }
 
   /**
@@ -226,9 +260,11 @@ export class BlockedClients {
     for (const waiter of this.#waiters) if (!waiter.anyLeader) waiter.end(LOST);
   }
 
-  readonly #onRemoved = (waiter: Waiter): void => {
-    if (this.#waiters.delete(waiter)) this.#bytes -= waiter.bytes;
-  };
+  onRemoved(waiter: Waiter): void {
+    if (!this.#waiters.delete(waiter) || waiter.ticket !== undefined) return;
+    this.#bytes -= waiter.bytes;
+    this.#ownClients--;
+  }
 }
 
 /** The wait queues of one database. */
@@ -236,7 +272,7 @@ class WaitQueues {
   readonly database: number;
   readonly #store: StateMachine;
   readonly #clock: Clock;
-  readonly #onRemoved: (waiter: Waiter) => void;
+  readonly owner: QueueOwner;
   /** By key, then by what the clients wait for. */
   readonly #byKey = new Map<string, Map<string, WaitQueue>>();
   /** Keys to be checked, and how often each has changed. */
@@ -249,26 +285,29 @@ class WaitQueues {
   readonly #scheduleCheck: () => void;
   readonly #scheduleRetries: () => void;
 
-  constructor(store: StateMachine, clock: Clock, database: number, onRemoved: (waiter: Waiter) => void) {
+  constructor(store: StateMachine, clock: Clock, database: number, owner: QueueOwner) {
     this.#store = store;
     this.#clock = clock;
     this.database = database;
-    this.#onRemoved = onRemoved;
+    this.owner = owner;
     this.#scheduleCheck = coalesced(clock, () => this.applied());
     this.#scheduleRetries = coalesced(clock, () => this.#wakeAgain(this.#rejectedKeys), RETRY_DELAY_MS);
     this.#readBudget = new TimeBudget(clock, () => this.#wakeAgain(this.#pausedKeys));
   }
 
   add(waiter: Waiter, { wait, seen }: Waiting): void {
-    for (const key of waiter.keys) {
-      const queue = this.#queueFor(key, waiter);
-      queue.waiters.add(waiter);
-      if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, queue);
-    }
+    for (const key of waiter.keys) this.#enqueue(key, waiter);
     if (wait.timeoutMs !== 0)
       waiter.cancelTimer = afterAnyTime(this.#clock, wait.timeoutMs, () => waiter.end(TIMED_OUT));
     for (const { key } of seen) if (this.#isRemote(key)) this.recheckSoon(key);
     this.recheckNewer(seen);
+  }
+
+  #enqueue(key: string, waiter: Waiter): WaitQueue {
+    const queue = this.#queueFor(key, waiter);
+    queue.waiters.add(waiter);
+    if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, queue);
+    return queue;
   }
 
   /**
@@ -340,15 +379,30 @@ class WaitQueues {
     if (queue !== undefined) queue.pendingRetries += difference;
   }
 
+  /** Returns whether the client waits in the leader's queues from now on. */
+  moveToLeader(waiter: Waiter): boolean {
+    if (this.#isRemote(waiter.keys[0] ?? '') || this.owner.leaderQueue?.add(waiter) !== true) return false;
+    for (const key of waiter.keys) {
+      const queue = this.#queueFor(key, waiter);
+      queue.waiters.delete(waiter);
+      queue.atLeader++;
+    }
+    return true;
+  }
+
+  moveFromLeader(waiter: Waiter): void {
+    for (const key of waiter.keys) this.#enqueue(key, waiter).atLeader--;
+  }
+
   remove(waiter: Waiter): void {
-    this.#onRemoved(waiter);
+    this.owner.onRemoved(waiter);
     waiter.cancelTimer?.();
     for (const key of waiter.keys) {
       const queues = this.#byKey.get(key);
       const queue = queues?.get(waiter.queueName);
       if (queues === undefined || queue === undefined) continue;
       queue.waiters.delete(waiter);
-      if (queue.waiters.size === 0) {
+      if (queue.waiters.size + queue.atLeader === 0) {
         queue.cancelIdleCheck?.();
         queues.delete(waiter.queueName);
       }
@@ -477,12 +531,14 @@ export class Waiter extends ClientWrapper implements Waits {
   readonly remoteRoute: Waiting['elsewhere'];
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
-  readonly #request: CommandRequest;
+  /** The command as the client sent it. */
+  readonly request: CommandRequest;
+  readonly #origin: Waiting['origin'];
   readonly #queues: WaitQueues;
   readonly #ended: Waiting['ended'];
   readonly #submit: Waiting['submit'];
   /** `queued`: the retry is queued. `inFlight`: the retry is in flight. */
-  #state: 'waiting' | 'queued' | 'inFlight' | 'done' = 'waiting';
+  #state: 'waiting' | 'queued' | 'inFlight' | 'atLeader' | 'done' = 'waiting';
   /** The key that the client was woken for. */
   #wokenFor = '';
   /** Keys that changed during a retry. */
@@ -493,12 +549,13 @@ export class Waiter extends ClientWrapper implements Waits {
 
   constructor(
     queues: WaitQueues,
-    { request, wait, submit, anyLeader = false, elsewhere, ended }: Waiting,
+    { request, wait, submit, anyLeader = false, elsewhere, ended, origin }: Waiting,
     arrival: number,
   ) {
     super(request.client);
     const { command } = request;
-    this.#request = request;
+    this.request = request;
+    this.#origin = origin;
     this.arrival = arrival;
     this.anyLeader = anyLeader;
     this.remoteRoute = elsewhere;
@@ -519,8 +576,18 @@ export class Waiter extends ClientWrapper implements Waits {
     return this.#state === 'waiting';
   }
 
+  get ticket(): string | undefined {
+    return this.#origin?.ticket;
+  }
+
+  /** Whether the reply is an error. */
+  get hasFailed(): boolean {
+    return this.#replyEncoder?.failed === true;
+  }
+
   /** Retries the command because the key may have data. Returns false if a retry is already pending. */
   wake(key: string, submit: Submit | null = this.#submit): boolean {
+    this.#endIfUnreachable();
     if (this.#state !== 'waiting') {
       (this.#missed ??= new Set()).add(key);
       return false;
@@ -541,6 +608,7 @@ export class Waiter extends ClientWrapper implements Waits {
    * Returns a request that blocks inside the entry about to be proposed; null if a retry is already pending.
    */
   joinEntry(key: string): CommandRequest | null {
+    this.#endIfUnreachable();
     if (this.#state !== 'waiting') return null;
     this.#state = 'inFlight';
     this.inEntry = this.keys;
@@ -554,11 +622,16 @@ export class Waiter extends ClientWrapper implements Waits {
     return { kind: 'command', client: this, database, command: this.command, args, once: null, waits: this };
   }
 
-  /** Ends the wait. If a retry is in flight, this is deferred until it returns. */
+  #endIfUnreachable(): void {
+    if (this.#origin?.isReachable() === false) this.end(LOST);
+  }
+
+  /** Ends the wait. This is deferred while a retry in flight, or the leader, may still serve the client. */
   end(ending: Ending): void {
     if (this.#state === 'done') return;
-    if (this.#state === 'inFlight') {
+    if (this.#state === 'inFlight' || this.isAtLeader) {
       this.#ending ??= ending;
+      this.#queues.owner.leaderQueue?.remove(this);
       return;
     }
     // The next client in the queue is woken instead.
@@ -569,6 +642,36 @@ export class Waiter extends ClientWrapper implements Waits {
     this.#done(ending.kind === 'cancelled' || ending.kind === 'lost' ? ending : REPLIED);
   }
 
+  // --- In the leader's queues ------------------------------------------------------------------------------
+
+  get isAtLeader(): boolean {
+    return this.#state === 'atLeader';
+  }
+
+  /** Whether the client has no place in the leader's queues yet. */
+  get isInTransit(): boolean {
+    return this.#queues.owner.leaderQueue?.isAdding(this) === true;
+  }
+
+  offerToLeader(): void {
+    if (this.isWaiting && this.anyLeader && this.command.write && this.#queues.moveToLeader(this))
+      this.#state = 'atLeader';
+  }
+
+  /** Called when the leader has not served the client, and never will. */
+  release(): void {
+    this.#queues.moveFromLeader(this);
+    this.#state = 'waiting';
+    if (this.#ending !== null) this.end(this.#ending);
+    else for (const key of this.keys) this.#queues.recheckSoon(key);
+  }
+
+  /** Called when the leader has served the client, or may have. */
+  finish(outcome: Outcome): void {
+    this.#queues.moveFromLeader(this);
+    this.#done(outcome);
+  }
+
   // --- Called by the engine during a retry -----------------------------------------------------------------
 
   get reply(): ReplyWriter {
@@ -577,6 +680,7 @@ export class Waiter extends ClientWrapper implements Waits {
   }
 
   starts(): boolean {
+    this.#endIfUnreachable();
     if (this.#state === 'queued') this.#state = 'inFlight';
     // Called a second time, because the first attempt was not run.
     else if (this.#state === 'inFlight' && this.#ending !== null) {
@@ -604,8 +708,7 @@ export class Waiter extends ClientWrapper implements Waits {
         this.#queues.countRetry(this, this.#wokenFor, -1);
         this.#done(outcome);
         // Unless the retry has certainly consumed data, there may be some for the next client.
-        if (outcome.kind !== 'replied' || this.#replyEncoder?.failed === true)
-          this.#queues.recheckSoon(this.#wokenFor);
+        if (outcome.kind !== 'replied' || this.hasFailed) this.#queues.recheckSoon(this.#wokenFor);
         else this.#queues.served(this.#wokenFor);
         return this.#recheckMissed();
       default:
@@ -629,6 +732,7 @@ export class Waiter extends ClientWrapper implements Waits {
   #resumeWaiting(): void {
     this.#resetToWaiting();
     if (this.#ending !== null) this.end(this.#ending);
+    else this.offerToLeader();
   }
 
   #resetToWaiting(): void {
@@ -647,7 +751,7 @@ export class Waiter extends ClientWrapper implements Waits {
   #done(outcome: Outcome): void {
     this.#state = 'done';
     this.#queues.remove(this);
-    this.client.complete(this.#request, outcome);
+    this.client.complete(this.request, outcome);
   }
 }
 
@@ -683,7 +787,7 @@ function emptyQueue({ command, retry }: Waiter): WaitQueue {
   if (type === undefined) throw new Error(`${command.name} is not a blocking command`);
   const group = command.consumerGroup?.(retry) ?? null;
   const takes = group !== null ? 'groupEntries' : command.write ? 'elements' : 'nothing';
-  return { type, takes, group: group ?? '', waiters: new Set(), pendingRetries: 0 };
+  return { type, takes, group: group ?? '', waiters: new Set(), atLeader: 0, pendingRetries: 0 };
 }
 
 /**

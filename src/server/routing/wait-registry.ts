@@ -1,0 +1,223 @@
+/**
+ * Puts the blocked consumers of followers into the leader's wait queues, and reports their results. The other
+ * side, with an overview, is `wait-registrar.ts`.
+ */
+import { heapBytes } from '../../memory/heap.ts';
+import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
+import { noReply } from '../../store/reply.ts';
+import { type Clock, coalesced } from '../clock.ts';
+import { BLOCKED_BYTES_MAX, type Waiter, waiterBytes } from '../engine/blocking/blocked-clients.ts';
+import type { Engine } from '../engine/engine.ts';
+import { CANCELLED, type Outcome } from '../engine/outcome.ts';
+import { awaitReadRound } from '../engine/read-round.ts';
+import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
+import type { Client } from '../engine/request.ts';
+import { type DecodedRequest, decodeRequests } from './codec.ts';
+import { ForwardedIdentity, type KnownUsers } from './forwarded-identity.ts';
+import { callOf } from './leader.ts';
+import {
+  decodeWaitRequest,
+  encodeWaitResponse,
+  NO_SESSION,
+  ticketPrefix,
+  type WaitRequest,
+  type WaitResult,
+} from './wait-codec.ts';
+
+/** How long a poll is held if there is no result. */
+const POLL_MS = 500;
+/** The clients of a follower that has sent nothing for this long get no more data. */
+export const SILENCE_MS_MAX = 1500;
+/** Its session ends after this long. */
+export const SESSION_MS = 60_000;
+/** Memory for the waits of all followers. Further clients wait at their own nodes. */
+const REGISTERED_BYTES_MAX = Math.min(BLOCKED_BYTES_MAX, heapBytes() / 16);
+/** A follower that has yet to confirm this many bytes of replies takes further ones from the log. */
+const UNCONFIRMED_BYTES_MAX = 4 * CLIENT_REPLY_BYTES;
+const NO_REPLY = new Uint8Array(0);
+
+export interface WaitRegistryOptions {
+  readonly engine: Pick<Engine, 'leading' | 'term' | 'store' | 'blocked' | 'submit'>;
+  readonly users: KnownUsers;
+  readonly clock: Clock;
+}
+
+export class WaitRegistry {
+  readonly #options: WaitRegistryOptions;
+  readonly #sessions = new Map<number, Session>();
+  readonly #sweepLater: () => void;
+  #lastSession = NO_SESSION;
+  #bytes = 0;
+
+  constructor(options: WaitRegistryOptions) {
+    this.#options = options;
+    this.#sweepLater = coalesced(options.clock, () => this.#sweep(), SILENCE_MS_MAX);
+  }
+
+  /** `isAbandoned`: whether the follower has aborted the RPC, or its connection is closed. */
+  async respond(body: Uint8Array, isAbandoned: () => boolean): Promise<Uint8Array> {
+    const request = decodeWaitRequest(body);
+    if (request.session === NO_SESSION) return this.#responseOf(await this.#open(request.term));
+    const session = this.#sessions.get(request.session);
+    if (session?.term !== request.term || !this.#leadsIn(request.term)) return this.#responseOf(null);
+    session.onRequest(request.received, isAbandoned);
+    if (request.additions.length + request.removals.length === 0) await session.awaitResults();
+    else this.#update(session, request);
+    return this.#responseOf(session);
+  }
+
+  #leadsIn(term: number): boolean {
+    const { engine } = this.#options;
+    return engine.leading && engine.term === term;
+  }
+
+  async #open(term: number): Promise<Session | null> {
+    const { engine, clock } = this.#options;
+    // A new leader may not have applied the users and consumer groups that the follower knows.
+    if (!this.#leadsIn(term) || !(await awaitReadRound(engine))) return null;
+    const session = new Session(++this.#lastSession, term, clock);
+    this.#sessions.set(session.id, session);
+    this.#sweepLater();
+    return session;
+  }
+
+  #responseOf(session: Session | null): Uint8Array {
+    const index = this.#options.engine.store.appliedIndex;
+    if (session === null || !this.#leadsIn(session.term))
+      return encodeWaitResponse({ session: NO_SESSION, index, first: 0, results: [] });
+    session.hasUnsentResults = false;
+    return encodeWaitResponse({
+      session: session.id,
+      index,
+      first: session.confirmed,
+      results: session.results,
+    });
+  }
+
+  #update(session: Session, { additions, commands, removals }: WaitRequest): void {
+    const decoded = additions.length === 0 ? [] : decodeRequests(commands);
+    for (const [at, { id, keys }] of additions.entries()) {
+      if (id <= session.lastWait) continue;
+      session.lastWait = id;
+      const waiter = this.#add(session, id, keys, decoded[at]);
+      if (waiter === null) session.report(id, 'declined');
+      else session.waiters.set(id, waiter);
+    }
+    for (const id of removals) session.waiters.get(id)?.end(CANCELLED);
+  }
+
+  #add(session: Session, id: number, keys: readonly string[], decoded?: DecodedRequest): Waiter | null {
+    const { engine, users } = this.#options;
+    // The follower may still know a deleted user, whose name a new one has taken.
+    if (decoded?.kind !== 'command' || (decoded.sender?.appliedIndex ?? Infinity) < users.deletedAt)
+      return null;
+    const wait = { keys, retry: decoded.args, timeoutMs: 0 };
+    const bytes = waiterBytes(wait);
+    if (this.#bytes + bytes > REGISTERED_BYTES_MAX) return null;
+    const call = callOf(decoded.args);
+    const reply = new ReplyEncoder(noReply, CLIENT_REPLY_BYTES);
+    let hasMigrated = false;
+    const client: Client = {
+      identity: new ForwardedIdentity(users, () => users.deletedAt, decoded),
+      reply,
+      flowControl: null,
+      group: null,
+      complete: (_request, outcome) => {
+        this.#bytes -= bytes;
+        session.waiters.delete(id);
+        if (hasMigrated && reply.failed) session.report(id, 'declined');
+        else session.reportOutcome(id, outcome, reply);
+      },
+    };
+    this.#bytes += bytes;
+    return engine.blocked.add({
+      request: { kind: 'command', client, database: decoded.database, ...call, once: null },
+      wait,
+      // Data may have arrived since the command ran.
+      seen: keys.map((key) => ({ key, version: -1 })),
+      submit: (retry) => engine.submit('log', retry),
+      elsewhere: () => {
+        hasMigrated = true;
+        return 'MOVED';
+      },
+      origin: { ticket: ticketPrefix(session.term, session.id) + id, isReachable: session.isReachable },
+    });
+  }
+
+  #sweep(): void {
+    for (const session of this.#sessions.values()) {
+      if (!session.isReachable()) for (const waiter of session.waiters.values()) waiter.end(CANCELLED);
+      const isOver = session.silentMs > SESSION_MS || !this.#leadsIn(session.term);
+      if (isOver && session.waiters.size === 0) this.#sessions.delete(session.id);
+      else this.#sweepLater();
+    }
+  }
+}
+
+/** The waits of one follower in one term. */
+class Session {
+  readonly id: number;
+  readonly term: number;
+  readonly waiters = new Map<number, Waiter>();
+  /** The highest id that was added, by which a repeated request adds nothing. */
+  lastWait = 0;
+  /** The number of results that the follower has confirmed, and the later ones. */
+  confirmed = 0;
+  readonly results: WaitResult[] = [];
+  hasUnsentResults = false;
+  readonly #clock: Clock;
+  readonly #endPollSoon: () => void;
+  #endPoll: (() => void) | null = null;
+  #replyBytes = 0;
+  #requestAt: number;
+  #isAbandoned = (): boolean => false;
+
+  constructor(id: number, term: number, clock: Clock) {
+    this.id = id;
+    this.term = term;
+    this.#clock = clock;
+    this.#requestAt = clock.monotonic();
+    this.#endPollSoon = coalesced(clock, () => this.hasUnsentResults && this.#endPoll?.());
+  }
+
+  get silentMs(): number {
+    return this.#clock.monotonic() - this.#requestAt;
+  }
+
+  readonly isReachable = (): boolean => this.silentMs <= SILENCE_MS_MAX && !this.#isAbandoned();
+
+  onRequest(received: number, isAbandoned: () => boolean): void {
+    this.#requestAt = this.#clock.monotonic();
+    this.#isAbandoned = isAbandoned;
+    for (const { reply } of this.results.splice(0, received - this.confirmed))
+      this.#replyBytes -= reply.length;
+    this.confirmed = Math.max(this.confirmed, received);
+  }
+
+  async awaitResults(): Promise<void> {
+    if (this.results.length > 0) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const cancel = this.#clock.after(POLL_MS, resolve);
+    this.#endPoll?.();
+    this.#endPoll = resolve;
+    await promise;
+    cancel();
+  }
+
+  reportOutcome(id: number, { kind }: Outcome, reply: ReplyEncoder): void {
+    // The term has ended, so the follower finds the outcome in the log.
+    if (kind === 'unknown') return;
+    if (kind !== 'replied') return this.report(id, 'released');
+    // Not every error comes from an entry.
+    const fits = !reply.overflowed && (reply.failed || this.#replyBytes < UNCONFIRMED_BYTES_MAX);
+    if (fits) this.report(id, 'replied', reply.view());
+    else this.report(id, 'logged');
+  }
+
+  report(id: number, kind: WaitResult['kind'], reply: Uint8Array = NO_REPLY): void {
+    this.results.push({ id, kind, reply });
+    this.#replyBytes += reply.length;
+    this.hasUnsentResults = true;
+    this.#endPollSoon();
+  }
+}
