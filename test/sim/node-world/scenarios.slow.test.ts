@@ -2,10 +2,12 @@
  * Design scenarios that need whole nodes and are too rare in random runs. The world's invariant checks are
  * active, so a test only has to create the situation and verify that it occurred.
  */
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
+import type { Reply } from '../../../src/store/testing/harness.ts';
 import { DATA_START } from '../../../src/wal/segment.ts';
 import { CORRUPTIONS, type Corruption } from './storage.ts';
 import type { Machine } from './machine.ts';
+import { Session } from './session.ts';
 import { LAST_QUEUE } from './waiting-client.ts';
 import { NodeWorld, type NodeWorldOptions } from './world.ts';
 
@@ -220,3 +222,80 @@ async function corrupted(kind: Corruption, seed: number): Promise<void> {
   await moreWrites(world, 10);
   await converge(world);
 }
+
+describe('a consumer that is blocked at a follower', () => {
+  /** Sends a command through the machine's proxy. Returns the array that receives its reply. */
+  function send(machine: Machine, line: string): Reply[] {
+    const replies: Reply[] = [];
+    const session = new Session(machine, { settled: (some) => replies.push(...some), repeated() {} });
+    session.isProxied = true;
+    const args = line.split(' ');
+    machine.proxy!.submit(line.startsWith('B') ? session.mayWait(args) : session.command(args));
+    return replies;
+  }
+
+  async function blocked(line = 'BLPOP jobs 0') {
+    const world = await calm();
+    await converge(world);
+    const [leader, follower] = [leaderOf(world), followerOf(world)];
+    const replies = send(follower, line);
+    await world.runUntil('the leader has the client', () => leader.driver!.blocked.size === 1, 1000);
+    await world.run(10);
+    const isolate = (): void =>
+      world.network.cutBetween(
+        [follower.id],
+        world.machines.filter((each) => each !== follower).map(({ id }) => id),
+      );
+    const push = async (elements: string): Promise<void> => {
+      const pushed = send(leaderOf(world), `RPUSH jobs ${elements}`);
+      await world.runUntil('the push has its reply', () => pushed.length > 0, 1000);
+    };
+    return { world, leader, follower, replies, isolate, push };
+  }
+
+  test('gets its element from the log if the leader dies right after the commit', async () => {
+    const { world, leader, follower, replies, push } = await blocked();
+    await push('a b');
+    expect(leader.query('LLEN', 'jobs')).toBe(1);
+    world.crash(leader, false);
+    await world.run(3000);
+    expect([replies, follower.query('LRANGE', 'jobs', '0', '-1')]).toEqual([[['jobs', 'a']], ['b']]);
+  });
+
+  test('gets its element although the disk of its node hangs', async () => {
+    const { world, follower, replies, push } = await blocked();
+    follower.storage.stallMs = 10_000;
+    await push('a');
+    await world.run(100);
+    expect(replies).toEqual([['jobs', 'a']]);
+  });
+
+  test('gets no element after 1.5 s of a partition, and is served when that heals', async () => {
+    const { world, leader, replies, isolate, push } = await blocked();
+    isolate();
+    await world.run(1510);
+    await push('a');
+    await world.run(100);
+    expect(leader.query('LLEN', 'jobs')).toBe(1);
+    world.network.heal();
+    await world.run(2000);
+    expect(replies).toEqual([['jobs', 'a']]);
+  });
+
+  test('gets no element once its node has died', async () => {
+    const { world, leader, follower, push } = await blocked();
+    world.crash(follower, false);
+    await push('a');
+    expect(leader.query('LLEN', 'jobs')).toBe(1);
+  });
+
+  test('does not time out while the leader may have served it', async () => {
+    const { world, replies, isolate, push } = await blocked('BLPOP jobs 1');
+    isolate();
+    await push('a');
+    await world.run(2000);
+    expect(replies).toEqual([]);
+    await world.run(5000);
+    expect(String(replies[0])).toContain('UNKNOWN');
+  });
+});

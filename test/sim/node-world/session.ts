@@ -55,10 +55,6 @@ export class Session implements Client {
     return this.#waiter?.keys ?? [];
   }
 
-  get waiter(): Waiter | null {
-    return this.#waiter;
-  }
-
   complete(request: Request, outcome: Outcome): void {
     if (outcome.kind === 'blocked') return this.#block?.(outcome);
     if (outcome.kind === 'cancelled') this.onCancelled?.();

@@ -23,7 +23,7 @@ async function blockedClients(node: NodeProcess): Promise<number> {
   return Number(/blocked_clients:(\d+)/.exec((await run(node, 'INFO clients')) as string)?.[1]);
 }
 
-test('each blocked client is served exactly once, whichever nodes the clients and the pushes use', async () => {
+test('blocked clients are served in order of arrival, whichever nodes the clients and the pushes use', async () => {
   const asking = [];
   for (let round = 0; round < 3; round += 1)
     for (const node of cluster.nodes) asking.push(await waiting(node, `BLPOP a${round} b 0`));
@@ -31,7 +31,7 @@ test('each blocked client is served exactly once, whichever nodes the clients an
   await run(cluster.nodes[1]!, 'RPUSH b 5 6 7 8 9');
   const served = await Promise.all(asking.map(({ reply }) => reply));
   const elements = served.map((reply) => (reply as readonly string[])[1]);
-  expect(new Set(elements)).toEqual(new Set('123456789'));
+  expect(elements.join('')).toBe('123456789');
   expect(await run(cluster.nodes[2]!, 'EXISTS b')).toBe(0);
 });
 
@@ -42,6 +42,15 @@ test('blocked stream readers are served on every node, and timeouts expire', asy
   const news = [['s', [['1-1', ['f', 'v']]]]];
   expect(await Promise.all(asking.map(({ reply }) => reply))).toEqual([news, news, news]);
   for (const node of cluster.nodes) expect(await run(node, 'BLPOP nothing 0.05')).toBeNull();
+});
+
+test('a blocked client on any node receives an element of several MiB', async () => {
+  const element = 'x'.repeat(3_000_000);
+  for (const node of cluster.nodes) {
+    const { reply } = await waiting(node, 'BLPOP large 0');
+    await run(node, `RPUSH large ${element}`);
+    expect(await reply).toEqual(['large', element]);
+  }
 });
 
 test('clients blocked on followers stay blocked when the leader changes', async () => {
