@@ -214,6 +214,7 @@ class Server {
   #history: History | null = null;
   #driver: Driver | null = null;
   #forwarder: Forwarder | null = null;
+  #stopRegistrar: (() => void) | null = null;
   #router: Router | null = null;
   #sender: RpcTransport | null = null;
   #shards: Shards | null = null;
@@ -327,7 +328,7 @@ class Server {
       ask: (to, rpc, signal) => transport.ask(to, WAITS_RPC, rpc, signal),
       interruptions: this.#interruptions,
     });
-    this.#timers.push(registrar.start());
+    this.#stopRegistrar = registrar.start();
     this.#sender = new RpcTransport(this.#guard);
     const shards = (this.#shards = new Shards({
       engine: driver,
@@ -398,6 +399,7 @@ class Server {
       async () => (await this.#driver?.transferLeadership()) === true && sleep(REDIRECT_MS),
       () => this.#sentinel?.close(),
       () => this.#port?.close(),
+      () => this.#stopRegistrar?.(),
       () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.transactions.drain(),
       () => this.#replyStreams.drain(),

@@ -23,8 +23,8 @@ import { joinPieces, type Piece } from './piece-encoder.ts';
 export const REPLY_CHUNK_BYTES: number = 1024 * 1024;
 /** A stream is dropped if the forwarding node has not asked for it for this long. */
 export const STREAM_IDLE_MS_MAX = 60_000;
-/** How long a node that stops waits for its streams to be fetched. */
-const DRAIN_MS_MAX = 3000;
+/** How long a node that stops waits for its streams to be fetched, as it does for its own clients. */
+const DRAIN_MS_MAX = 5000;
 export const STREAM_ACTION = { fetch: 0, keep: 1, close: 2 } as const;
 const MARKER = 255;
 /** Ids are random, so that a restarted leader does not mistake a stream for one of its own. */

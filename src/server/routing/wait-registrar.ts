@@ -40,7 +40,7 @@ import {
   type WaitResponse,
   type WaitResult,
 } from './wait-codec.ts';
-import { SESSION_MS } from './wait-registry.ts';
+import { SESSION_MS, SILENCE_MS_MAX } from './wait-registry.ts';
 
 /** How often the leader is compared with that of the session, and failed RPCs are repeated. */
 const CHECK_MS = 100;
@@ -150,13 +150,13 @@ export class WaitRegistrar implements LeaderQueue, TicketHolder {
     return this.#session?.additions.has(this.#ids.get(waiter) ?? 0) === true;
   }
 
-  runTicket(ticket: string, call: Call): boolean {
+  runTicket(ticket: string, { args }: Call): boolean {
     const prefix = this.#session && ticketPrefix(this.#session.term, this.#session.id);
     const id = prefix !== null && ticket.startsWith(prefix) ? Number(ticket.slice(prefix.length)) : 0;
     const waiter = this.#waiters.get(id);
     if (waiter === undefined) return false;
     const { store } = this.#options.engine;
-    const outcome = runOrWait(store, { ...waiter.request, ...call, client: waiter }, waiter, store.time);
+    const outcome = runOrWait(store, { ...waiter.request, args, client: waiter }, waiter, store.time);
     if (outcome.kind !== 'blocked') this.#served(id, waiter, outcome, NO_BYTES);
     return true;
   }
@@ -166,8 +166,13 @@ export class WaitRegistrar implements LeaderQueue, TicketHolder {
   /** Returns the node that takes new clients, if any. */
   #leader(): NodeId | null {
     const { engine } = this.#options;
-    if (engine.leading || engine.store.format < FORMAT_OF.waitsAtLeader) return null;
+    if (engine.leading || engine.store.format < FORMAT_OF.waitsAtLeader || this.#isBehind) return null;
     return this.#session?.hasEnded === true ? null : (engine.leaderAddress()?.id ?? null);
+  }
+
+  /** Such a node might never get to the entry with a long reply. */
+  get #isBehind(): boolean {
+    return this.#options.engine.behindMs > SILENCE_MS_MAX;
   }
 
   #check(): void {
@@ -176,6 +181,7 @@ export class WaitRegistrar implements LeaderQueue, TicketHolder {
     if (session !== null) {
       const isUnused = this.#waiters.size === 0 && now - session.respondedAt > SESSION_MS / 2;
       if (isUnused || session.term !== engine.term) this.#end(session);
+      else if (this.#isBehind) for (const id of this.#waiters.keys()) session.removals.add(id);
     }
     for (const [id, since] of this.#endings) {
       if (now - since < (engine.behindMs < LEADER_WAIT_MS ? ENDING_MS_MAX : LEADER_WAIT_MS)) break;

@@ -41,6 +41,8 @@ export const INTENDED: readonly Intended[] = [
       /^(?:DEL %stream|XGROUP DESTROY)/.test(request) &&
       blocked.some((other) => other.request.startsWith('XREADGROUP ')),
   },
+  // No generated conversation needs an allowance for this row.
+  { where: 'scripts and `SWAPDB`' },
   {
     where: 'a closed connection',
     barrier: (step, { hasFollowers }) =>

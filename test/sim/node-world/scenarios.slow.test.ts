@@ -270,6 +270,14 @@ describe('a consumer that is blocked at a follower', () => {
     expect(replies).toEqual([['jobs', 'a']]);
   });
 
+  test('leaves the queue of the leader while its node lags', async () => {
+    const { world, leader, follower } = await blocked();
+    follower.storage.stallMs = 5000;
+    send(leader, 'SET other 1');
+    await world.runUntil('the client is withdrawn', () => leader.driver!.blocked.size === 0, 3000);
+    await world.runUntil('the client is back', () => leader.driver!.blocked.size === 1, 5000);
+  });
+
   test('gets no element after 1.5 s of a partition, and is served when that heals', async () => {
     const { world, leader, replies, isolate, push } = await blocked();
     isolate();

@@ -53,6 +53,18 @@ test('a blocked client on any node receives an element of several MiB', async ()
   }
 });
 
+test('NOLOOP covers the write of a blocked client on any node', async () => {
+  for (const node of cluster.nodes) {
+    const client = await connectTo(node);
+    for (const line of ['HELLO 3', 'CLIENT TRACKING ON NOLOOP', 'LLEN done'])
+      await client.call(...line.split(' '));
+    const reply = client.call('BLMOVE', 'todo', 'done', 'LEFT', 'LEFT', '0');
+    await until('the client to block', async () => (await blockedClients(node)) === 1);
+    await run(node, 'RPUSH todo x');
+    expect([await reply, await client.call('PING')]).toEqual(['x', 'PONG']);
+  }
+});
+
 test('clients blocked on followers stay blocked when the leader changes', async () => {
   const leader = await cluster.leader();
   const others = cluster.nodes.filter((node) => node !== leader);
