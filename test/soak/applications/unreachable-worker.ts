@@ -60,7 +60,8 @@ export class UnreachableWorker {
     const healthy = machines.up.filter((node) => !victims.includes(node));
     const end = performance.now() + faultMs;
     await sleep(Math.min(UNREACHABLE_MS_MAX, faultMs));
-    for (let job = 0; faultMs > UNREACHABLE_MS_MAX && performance.now() < end; job++) {
+    if (faultMs <= UNREACHABLE_MS_MAX) return;
+    for (let job = 0; performance.now() < end; job++) {
       const send = (...args: string[]) =>
         requestOnce(healthy[job % healthy.length]!, args, TIMEOUT_MS).catch(() => null);
       if ((await send('RPUSH', queue.key, `${job}`)) !== null) {

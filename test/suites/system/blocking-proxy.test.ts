@@ -57,7 +57,7 @@ test('NOLOOP covers the write of a blocked client on any node', async () => {
   for (const node of cluster.nodes) {
     const client = await connectTo(node);
     for (const line of ['HELLO 3', 'CLIENT TRACKING ON NOLOOP', 'LLEN done'])
-      await client.call(...line.split(' '));
+      await client.sendRaw([line.split(' ')]);
     const reply = client.call('BLMOVE', 'todo', 'done', 'LEFT', 'LEFT', '0');
     await until('the client to block', async () => (await blockedClients(node)) === 1);
     await run(node, 'RPUSH todo x');

@@ -29,15 +29,15 @@ class Clients {
     const redis = ioredisOf(this.#node, RECONNECTING);
     let isRunning = true;
     onTestFinished(() => void (isRunning = false));
-    const next = (): void => {
+    const takeJob = (): void => {
       if (!isRunning) return;
       const record = (reply: unknown) => this.received.push(String([reply].flat().at(-1)));
       void redis
         .call(command, ...args)
         .then(record, () => sleep(JOB_INTERVAL_MS))
-        .then(next);
+        .then(takeJob);
     };
-    next();
+    takeJob();
   }
 
   async subscribe(channel: string): Promise<void> {
