@@ -81,7 +81,7 @@ export class ClientWait {
 
   /**
    * Call when the client has closed its side, or the connection has broken. One that expects no replies
-   * cannot time out. `mayRead`: whether replies can still reach it.
+   * cannot time out. `mayRead`: whether the replies to a pipeline can still reach it.
    */
   onEnd(expectsReplies: boolean = true, mayRead: boolean = false): void {
     if (this.#state === 'reading' && !mayRead) this.#state = 'gone';
@@ -139,8 +139,11 @@ export class ClientWait {
     if (since === Infinity) return false;
     if (since <= interruptions.pauseEndedAt) return true;
     // A slow pipeline keeps its own writes waiting, and stalls every node that applies it.
-    if (this.#state === 'reading' && awaited === 'ownRequests')
-      return since <= interruptions.leaderChangeEndedAt;
+    if (this.#state === 'reading' && awaited === 'ownRequests') {
+      // Only a reply shows that the pipeline runs, and makes a client that has gone reset the connection.
+      const hasNoReply = since <= this.#lastInputAt && interruptions.update() - since >= PAUSE_MS;
+      return hasNoReply || since <= interruptions.leaderChangeEndedAt;
+    }
     if (this.#state !== 'reading' && this.#state !== 'gone') return false;
     return interruptions.update() - since >= DELAY_MS || since <= interruptions.endedAt;
   }

@@ -639,7 +639,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   #onEnd(): void {
     this.inputEnded = true;
-    this.identity.wait.onEnd(this.pipeline.expectsReplies, true);
+    this.identity.wait.onEnd(this.pipeline.expectsReplies, this.pipeline.length > 1 || this.hasMoreRequests);
     // A blocked client that has closed its side is disconnected, unless it is waiting for the node to start.
     const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
     // It sees the close only when the leader can no longer serve it.
