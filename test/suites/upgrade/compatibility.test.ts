@@ -98,6 +98,8 @@ testReleases('every environment variable and every default keeps its meaning', a
     'TLS_CERT=c TLS_KEY=k TLS_CA=a TLS_PORT=17 TLS_ALLOW_PLAIN=true TLS_CERT_USERS=true',
     'STANDALONE=true DEVELOPMENT=true LEADER_PRIORITY=18',
     'SENTINEL_PORT=19 SENTINEL_NAME=name SENTINEL_PASSWORD=word',
+    'CLUSTER_ENABLED=false RELAXED_ORDER=true',
+    'BACKUP_TO=backups REQUIRE_BACKUP_MARKER=true REQUIRE_BOOTSTRAP_MARKER=true',
   ].map(
     (line) =>
       Object.fromEntries(line.split(' ').map((pair) => `KVORUM_${pair}`.split(/=(.*)/))) as Record<
