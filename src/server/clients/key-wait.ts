@@ -42,10 +42,12 @@ export class KeyWait {
   /** The command in progress, as the client sent it. */
   #request: CommandRequest | null = null;
   /** The pending request, while it is blocked on a key. */
-  waiter: (Pick<Waiter, 'end' | 'bytes'> & Partial<Pick<Waiter, 'isAtLeader' | 'isInTransit'>>) | null = null;
+  waiter:
+    | (Pick<Waiter, 'end' | 'bytes'> & Partial<Pick<Waiter, 'isAtLeader' | 'isInTransit' | 'wasEnded'>>)
+    | null = null;
   /** How to end the wait, if it was cancelled before it started. */
   #ending: Ending | null = null;
-  #leftLeader: PromiseWithResolvers<void> | null = null;
+  #leftLeader: PromiseWithResolvers<boolean> | null = null;
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
@@ -69,8 +71,8 @@ export class KeyWait {
     return this.begun && this.#connection.pipeline.route === 'log';
   }
 
-  /** Resolves when the client is no longer in the queue of another node; null if it is in none. */
-  whenLeftLeader(): Promise<void> | null {
+  /** Null unless the client is in another node's queue. Resolves to whether it has left unserved. */
+  whenLeftLeader(): Promise<boolean> | null {
     return this.waiter?.isAtLeader === true ? (this.#leftLeader ??= Promise.withResolvers()).promise : null;
   }
 
@@ -193,8 +195,8 @@ export class KeyWait {
 
   /** Called when all pending requests have their replies. */
   onReplied(): void {
+    this.#leftLeader?.resolve(this.waiter?.wasEnded === true);
     this.waiter = null;
-    this.#leftLeader?.resolve();
     this.#leftLeader = null;
     // A command that was deferred is buffered again.
     if (this.#state !== 'submitted' || this.#copies > 1 || this.#connection.pipeline.hasBuffered) return;

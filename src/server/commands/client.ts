@@ -271,7 +271,7 @@ function unblock(connection: ClientConnection, args: readonly string[], reply: R
     const target = connection.port.connections.get(Number(id));
     const ending = how === 'timeout' ? TIMED_OUT : UNBLOCKED;
     if (target?.unblock(ending) === true)
-      replyAfterWaits(connection, [target], reply, (later) => later.integer(1));
+      replyAfterWaits(connection, [target], reply, (later, isUnserved) => later.integer(Number(isUnserved)));
     else if (target === undefined || connection.inTransaction) reply.integer(0);
     // The sockets of one turn are read in any order: a BLPOP that came first may still be unread.
     else connection.later(endOfTurn((later) => later.integer(target.unblock(ending) ? 1 : 0)));
@@ -283,11 +283,14 @@ function replyAfterWaits(
   connection: ClientConnection,
   ended: readonly ClientConnection[],
   reply: ReplyWriter,
-  write: (reply: ReplyWriter) => void,
+  write: (reply: ReplyWriter, areUnserved: boolean) => void,
 ): void {
   const pending = ended.flatMap(({ keyWait }) => keyWait.whenLeftLeader() ?? []);
-  if (pending.length === 0 || connection.inTransaction) write(reply);
-  else connection.later(Promise.all(pending).then(() => write));
+  if (pending.length === 0 || connection.inTransaction) write(reply, true);
+  else
+    connection.later(
+      Promise.all(pending).then((results) => (later) => write(later, !results.includes(false))),
+    );
 }
 
 // --- CLIENT KILL -------------------------------------------------------------------------------------------

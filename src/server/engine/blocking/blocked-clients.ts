@@ -529,6 +529,8 @@ export class Waiter extends ClientWrapper implements Waits {
   readonly bytes: number;
   readonly anyLeader: boolean;
   readonly remoteRoute: Waiting['elsewhere'];
+  /** Whether an {@link Ending} has taken effect, so that the client was not served. */
+  wasEnded = false;
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
   /** The command as the client sent it. */
@@ -636,6 +638,7 @@ export class Waiter extends ClientWrapper implements Waits {
     }
     // The next client in the queue is woken instead.
     if (this.#state === 'queued') this.#resetToWaiting();
+    this.wasEnded = true;
     this.#ended?.();
     if (ending.kind === 'timeout') this.client.reply.nullArray();
     else if (ending.kind === 'error') this.client.reply.error(ending.text);
