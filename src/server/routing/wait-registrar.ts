@@ -288,26 +288,28 @@ export class WaitRegistrar implements LeaderQueue, TicketHolder {
     if (waiter === undefined) return;
     switch (kind) {
       case 'replied':
-        return this.#relay(id, waiter, reply, notice);
+        this.#logged.add(id);
+        return this.#relay(id, notice, () =>
+          this.#served(id, waiter, writeCopiedReply(waiter.reply, reply, false), reply),
+        );
       case 'logged':
         this.#logged.add(id);
         // The client is still there afterwards only if a snapshot has replaced the entry.
         return this.#afterCatchUp(() => this.#take(id)?.finish(UNKNOWN));
       case 'released':
       case 'declined':
+        if (this.#endings.delete(id)) return this.#relay(id, notice, () => this.#take(id)?.release());
         this.#take(id)?.release();
         if (kind === 'released') waiter.offerToLeader();
     }
   }
 
-  /** Delivers the leader's reply by the rule of `clients/consistency.ts`, unless the log has it first. */
-  #relay(id: number, waiter: Waiter, reply: Uint8Array, notice: CommitNotice): void {
+  /** Calls `reply` by the rule of `clients/consistency.ts`, unless the wait has ended by then. */
+  #relay(id: number, notice: CommitNotice, reply: () => void): void {
     const deliver = (): void => {
-      if (this.#waiters.has(id))
-        this.#served(id, waiter, writeCopiedReply(waiter.reply, reply, false), reply);
+      if (this.#waiters.has(id)) reply();
     };
-    const { consistency } = waiter.identity;
-    this.#logged.add(id);
+    const consistency = this.#waiters.get(id)?.identity.consistency;
     if (consistency?.onResponse(notice, consistency.receivesPushes) === true)
       consistency.whenApplied(deliver);
     else deliver();

@@ -99,8 +99,10 @@ export class WaitRegistry {
     for (const [at, { id, keys }] of additions.entries()) {
       if (id <= session.lastWait) continue;
       session.lastWait = id;
-      const waiter = this.#add(session, id, keys, decoded[at]);
-      if (waiter === null) session.report(id, 'declined');
+      // The follower may still know a deleted user. It registers the wait again until it has the deletion.
+      const isEarly = (decoded[at]?.sender?.appliedIndex ?? Infinity) < this.#options.users.deletedAt;
+      const waiter = isEarly ? null : this.#add(session, id, keys, decoded[at]);
+      if (waiter === null) session.report(id, isEarly ? 'released' : 'declined');
       else session.waiters.set(id, waiter);
     }
     for (const id of removals) session.waiters.get(id)?.end(CANCELLED);
@@ -108,9 +110,7 @@ export class WaitRegistry {
 
   #add(session: Session, id: number, keys: readonly string[], decoded?: DecodedRequest): Waiter | null {
     const { engine, users } = this.#options;
-    // The follower may still know a deleted user, whose name a new one has taken.
-    if (decoded?.kind !== 'command' || (decoded.sender?.appliedIndex ?? Infinity) < users.deletedAt)
-      return null;
+    if (decoded?.kind !== 'command') return null;
     const wait = { keys, retry: decoded.args, timeoutMs: 0 };
     const bytes = waiterBytes(wait);
     if (this.#bytes + bytes > REGISTERED_BYTES_MAX) return null;
