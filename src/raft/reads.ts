@@ -104,6 +104,9 @@ export function failReads(node: Node, role: Leader): void {
   const { inFlight, waiting } = role.reads;
   for (const read of [...inFlight.flatMap(({ reads }) => reads), ...waiting])
     replyWithFailure(node, read, 'notLeader');
+  // This node may step down because its disk hangs, and later reads queue behind these.
+  const deadline = node.now + node.options.electionMs;
+  node.confirmedReads = node.confirmedReads.map((read) => ({ ...read, deadline }));
 }
 
 function enqueue(node: Node, role: Leader, read: PendingRead): void {
@@ -154,7 +157,7 @@ function finish(node: Node, index: Index, reads: readonly PendingRead[]): void {
     if (from === null) own.push(id);
     else send(node, from, { type: 'readIndexReply', term: node.term, id, index });
   }
-  // These reads need no timeout: this node has committed the entries and only waits for its own disk.
+  // These reads need no timeout while this node leads: they only wait for its own disk.
   if (own.length > 0) confirm(node, index, own, Number.POSITIVE_INFINITY);
 }
 
