@@ -244,7 +244,7 @@ export class StreamDecoder {
     if (count + deleted > NODE_ENTRIES_MAX || count + deleted === 0)
       reader.fail(`corrupt stream: node with ${count} live and ${deleted} deleted entries`);
     if (listpackBytes < LISTPACK_BYTES) reader.fail(`corrupt stream: invalid node size ${listpackBytes}`);
-    if ((this.#nodeFirst !== null && first <= this.#nodeFirst) || first > last)
+    if ((this.#nodeFirst !== null && (first <= this.#nodeFirst || first <= this.#entryId)) || first > last)
       reader.fail('corrupt stream: node out of order');
     const entries: StreamEntry[] = [];
     for (let at = 0; at < count; at++) {

@@ -258,7 +258,8 @@ test('corrupt bytes are either rejected or decode to a valid stream', () => {
       expect(ids).toHaveLength(copy.size);
       copy.range(ZERO_ID, MAX_ID).visit((entry) => expect(copy.get(entry.id)).toEqual(entry));
     }),
-    { numRuns: 500 },
+    // The example lowers the first id of the second node to that of an entry of the first.
+    { numRuns: 500, examples: [[2852, 2, false]] },
   );
 });
 
