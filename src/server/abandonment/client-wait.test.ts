@@ -147,6 +147,8 @@ describe('a client that closes only its side, directly after its last input', ()
   });
 
   test('keeps a pipeline whose own requests are slow and stall the node', () => {
+    stall(10_000);
+    expect(dropped()).toEqual([]);
     client.onProgress();
     stall(10_000);
     client.onProgress();
@@ -157,7 +159,6 @@ describe('a client that closes only its side, directly after its last input', ()
     ['a change of leader', () => interruptions.leaderChanged()],
     ['a pause', () => interruptions.paused()],
     ['a wait for a locked slot', () => client.check()],
-    ['a long wait for its first reply', () => run(PAUSE_MS)],
     ['its connection has broken', () => client.onEnd()],
     ['it has named its library', () => client.onLibrary()],
   ])('has no delayed write forwarded after %s', (_, happen) => {

@@ -139,11 +139,8 @@ export class ClientWait {
     if (since === Infinity) return false;
     if (since <= interruptions.pauseEndedAt) return true;
     // A slow pipeline keeps its own writes waiting, and stalls every node that applies it.
-    if (this.#state === 'reading' && awaited === 'ownRequests') {
-      // Only a reply shows that the pipeline runs, and makes a client that has gone reset the connection.
-      const hasNoReply = since <= this.#lastInputAt && interruptions.update() - since >= PAUSE_MS;
-      return hasNoReply || since <= interruptions.leaderChangeEndedAt;
-    }
+    if (this.#state === 'reading' && awaited === 'ownRequests')
+      return since <= interruptions.leaderChangeEndedAt;
     if (this.#state !== 'reading' && this.#state !== 'gone') return false;
     return interruptions.update() - since >= DELAY_MS || since <= interruptions.endedAt;
   }
