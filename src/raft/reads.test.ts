@@ -130,3 +130,16 @@ describe('rounds', () => {
     expect(trio.reported('a', 'readFailed').flatMap(({ ids }) => ids)).toEqual([3, 4]);
   });
 });
+
+test('a confirmed read times out if its leader is deposed while its disk hangs', () => {
+  const trio = Trio.ledBy('a');
+  trio.slowDisks.add(asNodeId('a'));
+  trio.propose('a', 'x');
+  trio.pass(ELECTION_MS / 2);
+  trio.feed('a', { type: 'read', id: 1 });
+  trio.pass(ELECTION_MS / 2);
+  expect([...trio.reported('a', 'readReady'), ...trio.reported('a', 'readFailed')]).toEqual([]);
+  trio.isolate('a');
+  trio.pass(5 * ELECTION_MS);
+  expect(trio.reported('a', 'readFailed')).toMatchObject([{ ids: [1], reason: 'notLeader' }]);
+});

@@ -13,6 +13,8 @@ import { describeChange } from './words.ts';
 export type Action =
   | { readonly type: 'write'; readonly node: NodeId; readonly bytes: number; readonly slow?: SlowEntry }
   | { readonly type: 'read'; readonly node: NodeId }
+  /** The response to a forwarded request tells the node, `ms` later, what `from` has applied. */
+  | { readonly type: 'commitNotice'; readonly node: NodeId; readonly from: NodeId; readonly ms: number }
   | { readonly type: 'transfer'; readonly node: NodeId; readonly to: NodeId | null }
   | { readonly type: 'crash'; readonly node: NodeId }
   | { readonly type: 'restart'; readonly node: NodeId }
@@ -79,6 +81,9 @@ export function perform(cluster: Cluster, action: Action): void {
     }
     case 'read':
       if (isAwake(cluster, action.node)) cluster.read(cluster.host(action.node));
+      break;
+    case 'commitNotice':
+      cluster.sendCommitNotice(cluster.host(action.from), cluster.host(action.node), action.ms);
       break;
     case 'transfer':
       if (isAwake(cluster, action.node)) cluster.transfer(cluster.host(action.node), action.to);
@@ -167,6 +172,7 @@ function isSilent({ type }: Action): boolean {
     case 'copy':
     case 'fillDisk':
     case 'quiet':
+    case 'commitNotice':
       return true;
     case 'change':
     case 'join':
@@ -187,7 +193,7 @@ function isSilent({ type }: Action): boolean {
 
 /** Whether the action may prevent the cluster from serving requests. */
 export function disturbs({ type }: Action): boolean {
-  return type !== 'write' && type !== 'read' && type !== 'copy';
+  return type !== 'write' && type !== 'read' && type !== 'copy' && type !== 'commitNotice';
 }
 
 function isAwake(cluster: Cluster, node: NodeId): boolean {
@@ -202,6 +208,8 @@ export function describe(action: Action): string {
       return `write ${action.node} ${action.bytes} bytes${action.slow ? `, ${action.slow.ms.toFixed(0)} ms` : ''}`;
     case 'read':
       return `read ${action.node}`;
+    case 'commitNotice':
+      return `applied ${action.from} ${action.node} ${duration(action.ms)}`;
     case 'transfer':
       return `transfer ${action.node}${action.to === null ? '' : ` to ${action.to}`}`;
     case 'crash':
@@ -270,6 +278,8 @@ export function nodesOf(action: Action): readonly NodeId[] {
       return [...action.from, ...action.to];
     case 'delayNext':
       return [action.from, action.to];
+    case 'commitNotice':
+      return [action.from, action.node];
     case 'heal':
     case 'weather':
     case 'join':

@@ -450,6 +450,16 @@ export class Cluster {
     return id;
   }
 
+  /** RPCs have their own connection, so a notice also crosses a link that loses Raft messages. */
+  sendCommitNotice(from: Host, to: Host, ms: number): void {
+    if (from === to || from.node === null || !to.isUp || from.isImpostor || to.isImpostor) return;
+    const notice = { term: from.node.term, index: from.applied };
+    this.schedule.after(ms, to, () => {
+      this.coverage.count('commit notices');
+      this.step(to, { type: 'commitNotice', now: this.clock(to), ...notice });
+    });
+  }
+
   transfer(host: Host, to: NodeId | null): void {
     this.coverage.count('transfers begun');
     host.transfers += 1;

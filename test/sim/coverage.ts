@@ -35,6 +35,7 @@ export const SCENARIOS = [
   'reads on leaders',
   'reads on followers',
   'reads failed',
+  'commit notices',
   'snapshots saved',
   'snapshots fetched',
   'snapshot fetches failed',

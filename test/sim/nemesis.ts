@@ -168,6 +168,7 @@ export class Nemesis {
     this.repeat(profile.readMs, () => this.readSomewhere());
     this.repeat(profile.faultMs, () => this.strike(this.random.pick(profile.faults)));
     if (profile.slowWriteMs < Infinity) this.repeat(profile.slowWriteMs, () => this.writeSlowly());
+    this.sendCommitNotices(Random.of(cluster.options.seed, 'commit notices'));
     const { faults } = profile;
     if (faults.includes('membership')) this.repeat(profile.changeMs, () => this.changeMembership());
     cluster.onStepped = (host, _event, effects) => {
@@ -241,6 +242,15 @@ export class Nemesis {
   private readSomewhere(): void {
     const host = this.random.chance(0.6) ? this.someLeader() : this.someHost();
     if (host !== null && this.isAwake(host)) this.act({ type: 'read', node: host.id });
+  }
+
+  private sendCommitNotices(random: Random): void {
+    const { hosts, options } = this.cluster;
+    this.later(options.electionMs * random.next(), () => {
+      const [from, node] = [random.pick(hosts).id, random.pick(hosts).id];
+      this.act({ type: 'commitNotice', from, node, ms: random.spread(0.1, 3 * options.electionMs) });
+      this.sendCommitNotices(random);
+    });
   }
 
   private isAwake(host: Host): boolean {

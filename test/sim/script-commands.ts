@@ -10,6 +10,7 @@
  *   await leader | await leader other than n1 | await a b | await equal     advances time until this holds
  *   crash n1 … | crash n1 in disk write | restart n1 …
  *   notice n1                                the other nodes detect that the process of n1 has died
+ *   applied n1 n2 5ms                        n2 gets a commit notice of n1, with that delay
  *   wake n1 read | wake n1 write a           a request that a paused node receives when it resumes
  *   pause n1 6s · clock n1 x5
  *   disk n1 1..20ms · stall n1 500ms         duration of disk writes; delay of the next one
@@ -103,6 +104,8 @@ export class Player {
       crash: (words) => this.crash(words),
       restart: (words) => this.each(words, (host) => this.cluster.restart(host)),
       notice: (words) => this.cluster.reportDown(this.host(words)),
+      applied: (words) =>
+        this.act({ type: 'commitNotice', from: this.id(words), node: this.id(words), ms: words.duration() }),
       wake: (words) => this.wake(words),
       pause: (words) => this.act({ type: 'pause', node: this.id(words), ms: words.duration() }),
       clock: (words) => this.act({ type: 'clockRate', node: this.id(words), rate: rate(words) }),

@@ -227,6 +227,14 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'core',
   },
   {
+    name: 'commit-notice-term',
+    fault: 'a commit notice commits an entry of another term',
+    file: 'raft/reads.ts',
+    find: 'node.log.termAt(asIndex(index)) === term',
+    replace: 'index <= node.log.lastIndex',
+    world: 'core',
+  },
+  {
     name: 'read-round',
     fault: 'reads are served without a ReadIndex round',
     file: 'raft/reads.ts',
