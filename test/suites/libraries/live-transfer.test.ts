@@ -3,9 +3,10 @@ import { readFileSync } from 'node:fs';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
 import { expect, onTestFinished, test } from 'vitest';
+import { environmentOf, loginOf, type Secured } from '../../support/nodes/credentials.ts';
 import { type Program, startKvorum } from '../../support/processes.ts';
 import { startRedis } from '../../support/redis-process.ts';
-import { disconnectAfterTest, startCluster, stopAfterTest } from '../../support/resources.ts';
+import { disconnectAfterTest, startInstalled, stopAfterTest } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 
 const PAGE = readFileSync(new URL('../../../docs/operations/migrate.md', import.meta.url), 'utf8');
@@ -14,15 +15,17 @@ const JOBS_PER_PHASE = 300;
 
 test('BullMQ moves to the cluster and back, and completes every accepted job', async () => {
   const redis = await startRedis();
-  const leader = await (await startCluster(3, ['--cluster-enabled', 'no'])).leader();
+  const leader = await (await startInstalled()).leader();
   const [accepted, completed] = [new Set<number>(), new Set<number>()];
   const end = new AbortController();
   let next = 0;
 
   /** Starts a producer and a worker. Returns a function that stops them abruptly, as a restart does. */
-  function startApplication(port: number): () => void {
+  function startApplication(server: Secured & { readonly port: number }): () => void {
     const client = (): Redis =>
-      disconnectAfterTest(new Redis(port, '127.0.0.1', { maxRetriesPerRequest: null }));
+      disconnectAfterTest(
+        new Redis(server.port, '127.0.0.1', { ...loginOf(server), maxRetriesPerRequest: null }),
+      );
     const [producer, consumer] = [client(), client()];
     const queue = new Queue('mail', { connection: producer }).on('error', () => {});
     const options = {
@@ -57,7 +60,7 @@ test('BullMQ moves to the cluster and back, and completes every accepted job', a
     const local = line
       .replace('redis://10.0.0.9:6379', redis.url)
       .replace('10.0.0.1:6380', `127.0.0.1:${leader.port}`);
-    return stopAfterTest(startKvorum(local.split(' ')));
+    return stopAfterTest(startKvorum(local.split(' '), { env: environmentOf(leader) }));
   }
   async function complete(expected: string): Promise<void> {
     const { code, out, err } = await step(expected).ended;
@@ -70,17 +73,17 @@ test('BullMQ moves to the cluster and back, and completes every accepted job', a
     await until('more jobs', () => accepted.size > count + JOBS_PER_PHASE);
   }
 
-  let stop = startApplication(redis.port);
+  let stop = startApplication(redis);
   await complete('import --check');
   await follow('import --follow');
   await complete('compare');
   await complete('import --cutover');
   stop();
-  stop = startApplication(leader.port);
+  stop = startApplication(leader);
   await follow('export --follow');
   await complete('export --cutover');
   stop();
-  startApplication(redis.port);
+  startApplication(redis);
   const count = accepted.size;
   await until('jobs at Redis', () => accepted.size > count + JOBS_PER_PHASE);
   end.abort();

@@ -1,13 +1,17 @@
 /** `node sentinel-program.ts ioredis|node-redis|BullMQ PORT…`: see `sentinel.test.ts`. */
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const [library, ...ports] = process.argv.slice(2);
 const sentinels = ports.map((port) => ({ host: '127.0.0.1', port: Number(port) }));
+const { KVORUM_PASSWORD: password = '', KVORUM_TLS_CA: caFile } = process.env;
+const tls = caFile === undefined ? undefined : { ca: readFileSync(caFile, 'utf8') };
 
 const IOREDIS = {
   sentinels,
   name: 'mymaster',
-  password: 'secret',
+  password,
+  ...(tls && { tls, sentinelTLS: tls, enableTLSForSentinelMode: true }),
   socketTimeout: 5000,
   connectTimeout: 1000,
   sentinelCommandTimeout: 1000,
@@ -34,11 +38,12 @@ if (library === 'ioredis') {
   await repeat((number) => redis.rpush('ioredis', number));
 } else if (library === 'node-redis') {
   const { createSentinel } = await import('redis');
+  const socket = tls === undefined ? {} : { tls: true as const, ...tls };
   const redis = createSentinel({
     name: 'mymaster',
     sentinelRootNodes: sentinels,
-    nodeClientOptions: { password: 'secret' },
-    sentinelClientOptions: { pingInterval: 250, socket: { socketTimeout: 1000 } },
+    nodeClientOptions: { password, socket },
+    sentinelClientOptions: { pingInterval: 250, socket: { ...socket, socketTimeout: 1000 } },
   });
   await redis.on('error', logError).connect();
   await repeat((number) => redis.rPush('node-redis', `${number}`));

@@ -3,9 +3,10 @@
 
 function connectToMaster(array $ports): Redis
 {
+    $scheme = getenv('KVORUM_TLS_CA') ? 'tls://' : '';
     foreach ($ports as $port) {
         try {
-            $sentinel = new RedisSentinel('127.0.0.1', (int) $port, 1, null, 0, 1);
+            $sentinel = new RedisSentinel($scheme . '127.0.0.1', (int) $port, 1, null, 0, 1);
             $address = $sentinel->getMasterAddrByName('mymaster');
         } catch (RedisException) {
             continue;
@@ -14,8 +15,8 @@ function connectToMaster(array $ports): Redis
             continue;
         }
         $redis = new Redis();
-        $redis->connect($address[0], (int) $address[1], 1, null, 0, 5);
-        $redis->auth('secret');
+        $redis->connect($scheme . $address[0], (int) $address[1], 1, null, 0, 5);
+        $redis->auth(getenv('KVORUM_PASSWORD'));
         return $redis;
     }
     throw new RedisException('no Sentinel knows the master');

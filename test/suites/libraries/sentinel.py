@@ -9,6 +9,10 @@ import redis
 from redis.sentinel import Sentinel
 
 program, *ports = sys.argv[1:]
+password = os.environ["KVORUM_PASSWORD"]
+ca_file = os.environ.get("KVORUM_TLS_CA")
+tls = {"ssl": True, "ssl_ca_certs": ca_file} if ca_file else {}
+sentinel_kwargs = {"socket_timeout": 1, "socket_connect_timeout": 1, "retry": None, **tls}
 
 
 def report(event, number):
@@ -32,21 +36,23 @@ if program == "redis-py":
         addresses,
         socket_timeout=5,
         socket_connect_timeout=1,
-        sentinel_kwargs={"socket_timeout": 1, "socket_connect_timeout": 1, "retry": None},
+        sentinel_kwargs=sentinel_kwargs,
     )
-    master = sentinel.master_for("mymaster", password="secret")
+    master = sentinel.master_for("mymaster", password=password, **tls)
     repeat(lambda number: master.rpush("redis-py", number), (redis.ConnectionError, redis.TimeoutError))
 
 from celery import Celery
 from kombu.exceptions import OperationalError
 
-app = Celery(broker=";".join(f"sentinel://:secret@127.0.0.1:{port}" for port in ports))
+app = Celery(broker=";".join(f"sentinel://:{password}@127.0.0.1:{port}" for port in ports))
 app.conf.broker_transport_options = {
     "master_name": "mymaster",
     "socket_timeout": 5,
     "socket_connect_timeout": 1,
-    "sentinel_kwargs": {"socket_timeout": 1, "socket_connect_timeout": 1, "retry": None},
+    "sentinel_kwargs": sentinel_kwargs,
 }
+if ca_file:
+    app.conf.broker_use_ssl = {"ssl_cert_reqs": "required", "ssl_ca_certs": ca_file}
 
 
 @app.task(name="work")

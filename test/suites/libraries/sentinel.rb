@@ -4,7 +4,8 @@ require 'sidekiq'
 $stdout.sync = true
 Redis.silence_deprecations = true
 REDIS = {
-  url: 'redis://:secret@mymaster/0',
+  url: "redis://:#{ENV['KVORUM_PASSWORD']}@mymaster/0",
+  ssl: ENV.key?('KVORUM_TLS_CA'),
   sentinels: ENV['SENTINEL_PORTS'].split.map { |port| { host: '127.0.0.1', port: port.to_i, timeout: 1 } },
   role: :master,
   network_timeout: 5,

@@ -5,13 +5,18 @@
  * Each program writes increasing numbers, and prints `acknowledged <number> <time>`. A worker prints
  * `done <number> <time>`. Sidekiq and Celery lose a job whose delivery is interrupted, as they do with Redis,
  * so they also put each job into a queue without a worker. The programs fail on any error that is not a
- * connection error, where their library has such a class.
+ * connection error, where their library has such a class. They use TLS if `KVORUM_TLS_CA` is set.
  */
 import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
 import { expect, onTestFailed, test } from 'vitest';
 import type { Cluster } from '../../support/nodes/cluster.ts';
-import { sentinelOf, startWithSentinels } from '../../support/nodes/sentinels.ts';
+import { environmentOf } from '../../support/nodes/credentials.ts';
+import {
+  sentinelOf,
+  startInstalledWithSentinels,
+  startWithSentinels,
+} from '../../support/nodes/sentinels.ts';
 import { present, PYTHON } from '../../support/tools.ts';
 import { hasExited, Program } from '../../support/processes.ts';
 import { ioredisOf, stopAfterTest } from '../../support/resources.ts';
@@ -72,10 +77,11 @@ class Application {
   readonly library: Library;
   readonly #programs: readonly Program[];
 
-  constructor(library: Library, ports: readonly string[]) {
+  constructor(library: Library, cluster: Cluster, ports: readonly string[]) {
     this.library = library;
     const env = {
-      ...process.env,
+      KVORUM_PASSWORD: 'secret',
+      ...environmentOf(cluster.nodes[0]!),
       SENTINEL_PORTS: ports.join(' '),
       C_FORCE_ROOT: '1',
       PYTHONPATH: file('../../../deploy/celery'),
@@ -127,13 +133,13 @@ function electionAfter(cluster: Cluster, since: number): Promise<number> {
 }
 
 test.skipIf(!installed).for([
-  { title: '--sentinel-port', args: [] },
-  { title: '--sentinel-port --standalone', args: ['--standalone'] },
+  { title: '--sentinel-port', start: () => startWithSentinels(3, ['--password', 'secret']) },
+  { title: '--sentinel-port on the installed cluster', start: () => startInstalledWithSentinels() },
 ])(
   'with $title, every library resumes after each failover and loses no acknowledged write',
   { timeout: 400_000 },
-  async ({ title, args }) => {
-    const cluster = await startWithSentinels(3, ['--password', 'secret', ...args]);
+  async ({ title, start }) => {
+    const cluster = await start();
     // The worst case for a freeze: every library asks the frozen node first.
     const ports = [await cluster.leader(), ...(await cluster.followers())].map(
       (node) => `${sentinelOf(node).port}`,
@@ -141,7 +147,7 @@ test.skipIf(!installed).for([
     const applications: Application[] = [];
     // Started together, they can starve the nodes into an election, which Sidekiq's startup does not survive.
     for (const library of LIBRARIES) {
-      const application = new Application(library, ports);
+      const application = new Application(library, cluster, ports);
       applications.push(application);
       await application.resumed(0);
     }
@@ -176,7 +182,8 @@ test.skipIf(!installed).for([
     await failOver('restart', () => cluster.restart(last, 'SIGTERM'));
     await settle();
 
-    const redis = ioredisOf(await cluster.leader(), { password: 'secret' });
+    const leader = await cluster.leader();
+    const redis = ioredisOf(leader, { password: leader.credentials?.password ?? 'secret' });
     const table: Record<string, object> = {};
     for (const [at, application] of applications.entries()) {
       const { name, stored } = application.library;

@@ -5,7 +5,10 @@
 import createClient from 'openapi-fetch';
 import type { paths } from './kvorum.d.ts';
 
-const api = createClient<paths>({ baseUrl: process.argv[2]! });
+const api = createClient<paths>({
+  baseUrl: process.argv[2]!,
+  headers: { authorization: `Bearer ${process.env['KVORUM_PASSWORD']}` },
+});
 const path = { key: 'config/färg' };
 
 // A value is bytes, not JSON.
