@@ -23,7 +23,7 @@ export class ChannelClient implements ChannelHandler {
   readonly #pending = new Map<number, PendingRpc>();
   #lastId = 0;
   #isRetired = false;
-  /** Link heartbeats since the last input, in which the peer was heard on another channel. */
+  /** Link heartbeats since the last input, in which another channel to the peer had input. */
   #missedBeats = 0;
 
   constructor(socket: Socket, url: string) {

@@ -86,7 +86,7 @@ export class Channel {
   readonly #incoming = new Map<number, IncomingMessage>();
   readonly #head = Buffer.alloc(OFFSET.label + LABEL_BYTES_MAX);
   #headBytes = 0;
-  /** The message of the current frame, unless it is skipped, and the bytes that its chunk still lacks. */
+  /** The message of the current frame, unless it is skipped, and the remaining bytes of its chunk. */
   #current: IncomingMessage | undefined;
   #missingBytes = 0;
 

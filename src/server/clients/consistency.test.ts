@@ -179,7 +179,7 @@ test('plain requests do not wait for the follower, and a commit notice replaces 
   expect([unapplied, follower.taken]).toEqual([[], []]);
 });
 
-test('a follower without a leader answers from its own state', async () => {
+test('a follower without a leader replies from its own state', async () => {
   await client.exchange(['SUBSCRIBE c', push('subscribe', ':1')]);
   Object.assign(follower, { leader: null, holding: true });
   await client.exchange(['PING', '+PONG'], ['UNSUBSCRIBE', push('unsubscribe', ':0')], ['RESET', '+RESET']);

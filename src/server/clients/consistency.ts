@@ -11,7 +11,7 @@
  * | the end of a blocking command | the outcome `blocked` |
  * | the reply of a local command | that command |
  *
- * The index is also a commit notice, so a node that has the entries applies them at once. Otherwise, and if
+ * The index is also a commit notice, so a node that has the entries applies them directly. Otherwise, and if
  * an older leader sends no index, the node waits for a ReadIndex round. Such a round also covers the writes
  * that were acknowledged to other clients. If it fails, the node continues with the state that it has.
  */
@@ -28,12 +28,14 @@ import type { PipelinedConnection } from './pipeline.ts';
  * - `ownReplies`: everything that the connection's replies have shown.
  * - `acknowledged`: also the writes that were acknowledged on any node before the request arrived.
  * - `acknowledgedAfterElection`: the same, even if that means waiting for a leader.
+ * - `allMessages`: a proxy has also received the pub/sub messages that other shards have acknowledged.
  */
-const LEVELS = ['ownReplies', 'acknowledged', 'acknowledgedAfterElection'] as const;
+const LEVELS = ['ownReplies', 'acknowledged', 'acknowledgedAfterElection', 'allMessages'] as const;
 export type Level = (typeof LEVELS)[number];
 
 export function levelOf(command: LocalCommand, args: readonly string[]): Level {
   if (command.consistency === 'node' || command.isNodeOnly?.(args) === true) return 'ownReplies';
+  if (command.awaitsMessages === true) return 'allMessages';
   return command.awaitsLeader === true ? 'acknowledgedAfterElection' : 'acknowledged';
 }
 
@@ -47,6 +49,8 @@ export class Consistency implements ForwardingObserver<Request> {
   #shown: CommitNotice | 'unknown' | null = null;
   /** The state of a ReadIndex round that began after the connection's last input. */
   #round: 'none' | 'begun' | 'confirmed' | 'failed' = 'none';
+  /** Whether the messages of other shards were awaited after the connection's last input. */
+  #hasAwaitedMessages = false;
   /** The number of requests in RPCs, and whether pushes are held for them. */
   #forwarded = 0;
   #holdsPushes = false;
@@ -70,11 +74,12 @@ export class Consistency implements ForwardingObserver<Request> {
     return engine.store.appliedIndex >= shown.index;
   }
 
-  // --- Requests that this node answers ---------------------------------------------------------------------
+  // --- Requests that this node handles ---------------------------------------------------------------------
 
   /** Call when bytes arrive. Earlier rounds may have missed a write that the client knows of. */
   onInput(): void {
     this.#round = 'none';
+    this.#hasAwaitedMessages = false;
   }
 
   /** Whether this node is a follower to which a round could bring writes that the client knows of. */
@@ -91,13 +96,19 @@ export class Consistency implements ForwardingObserver<Request> {
   whenReached(level: Level, run: () => void): void {
     const { pipeline, port } = this.#connection;
     pipeline.whenIdle(() => {
-      const awaitsLeader = level === 'acknowledgedAfterElection';
+      const awaitsLeader = level === 'acknowledgedAfterElection' || level === 'allMessages';
       // Another shard may have written to this one for the connection, which no index reports.
-      const isConfirmed = this.#round === 'confirmed' && pipeline.route !== 'shard';
+      const usedOtherShard = pipeline.route === 'shard';
+      const isConfirmed = this.#round === 'confirmed' && !usedOtherShard;
       const isReached = (level === 'ownReplies' || isConfirmed) && this.#applyShown();
-      if (isReached || !(awaitsLeader || this.#roundMaySucceed)) return run();
+      const shards = level === 'allMessages' && port.proxy && port.shards?.isSharded ? port.shards : null;
+      const needsMessages = shards !== null && (usedOtherShard || !this.#hasAwaitedMessages);
+      if (!needsMessages && (isReached || !(awaitsLeader || this.#roundMaySucceed))) return run();
       pipeline.expectReply(run);
-      this.#awaitRound(awaitsLeader ? port.monotonic() + LEADER_WAIT_MS : -Infinity);
+      const retriesUntil = awaitsLeader ? port.monotonic() + LEADER_WAIT_MS : -Infinity;
+      if (!needsMessages) return this.#awaitRound(retriesUntil);
+      this.#hasAwaitedMessages = true;
+      shards.messageBarrier.wait(() => this.#awaitRound(retriesUntil));
     });
   }
 

@@ -246,6 +246,8 @@ export interface LocalCommand extends CommandSpec {
   readonly isNodeOnly?: (args: readonly string[]) => boolean;
   /** Whether a `cluster` command waits for an election, because stale state would have a lasting effect. */
   readonly awaitsLeader?: true;
+  /** Like `awaitsLeader`. A proxy also waits for the pub/sub messages that other shards have acknowledged. */
+  readonly awaitsMessages?: true;
   /** May run before the node has caught up, because it needs no users or data: see `clients/early.ts`. */
   readonly early?: true;
   /** Not allowed in a transaction: it changes users or which replies are sent, or its reply is deferred. */

@@ -22,12 +22,10 @@ function confirm(connection: ClientConnection, kind: string, space: Space, name:
   reply.integer(countOf(connection, space));
 }
 
-/**
- * Awaits a leader, because a lagging node would deliver messages from before the subscription.
- */
-function subscribe(kind: string, space: Space): Pick<LocalSpec, 'awaitsLeader' | 'run'> {
+/** Waits, because a lagging node would deliver messages from before the subscription. */
+function subscribe(kind: string, space: Space): Pick<LocalSpec, 'awaitsMessages' | 'run'> {
   return {
-    awaitsLeader: true,
+    awaitsMessages: true,
     run: (connection, args) => {
       const names = args.slice(1);
       let bytes = 0;

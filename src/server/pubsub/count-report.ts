@@ -33,7 +33,7 @@ export interface CountReport {
 export interface CountPeer {
   /** Unique among the nodes of all shards. */
   readonly id: string;
-  /** Resolves to false if the peer lacks the previous report. Rejects if it does not respond in time. */
+  /** Resolves to false if the peer missed the previous report. Rejects if it does not respond in time. */
   send(report: CountReport): Promise<boolean>;
 }
 

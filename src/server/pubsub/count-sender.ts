@@ -1,6 +1,6 @@
 /**
  * Keeps one peer informed of this node's subscriber counts. One report is in flight at a time, and the next
- * has the names that have changed meanwhile. After any failure, all counts are sent again.
+ * has the names that have changed meanwhile. After any failure, all counts are resent.
  */
 import { randomUUID } from 'node:crypto';
 import { type Count, type CountPeer, HEARTBEAT_TICKS, NAME_BYTES_MAX, REPORT_BYTES } from './count-report.ts';

@@ -129,6 +129,8 @@ export interface ShardRpcs {
    * log index `after`.
    */
   news: [{ stamp: number; after: number | null; sharded: boolean; claims?: Claims }, PollResult];
+  /** Returns the log index of the last retained pub/sub message, or 0, after a ReadIndex round. */
+  lastMessage: [object, number];
   report: [object, ShardReport];
   change: [{ change: ShardChange }, unknown];
   /**

@@ -42,6 +42,7 @@ import { Fence } from './map/fence.ts';
 import type { KeyRpcHandler } from './key-rpc.ts';
 import { LeaseCommands } from './proxy/lease-commands.ts';
 import { LeaseSync } from './proxy/lease-sync.ts';
+import { MessageBarrier } from './proxy/message-barrier.ts';
 import { Mover } from './migration/mover.ts';
 import { RemoteShards } from './map/remote-shards.ts';
 import { PollResponder, viewOf } from './map/long-poll.ts';
@@ -94,6 +95,7 @@ export class Shards {
   readonly transactions: Transactions;
   readonly replicaCounts: ReplicaCounts;
   readonly remoteKeys: RemoteKeys;
+  readonly messageBarrier: MessageBarrier;
   readonly crossSlot: CrossSlotCounts = new CrossSlotCounts();
   clients: ClientPortHooks | null = null;
   sampleTraffic: (() => Promise<Traffic>) | null = null;
@@ -155,6 +157,7 @@ export class Shards {
     });
     node.router.attach(this);
     this.remoteKeys = new RemoteKeys(node, remoteShards);
+    this.messageBarrier = new MessageBarrier(node, remoteShards);
     this.#pollResponder = new PollResponder(node);
     this.#mover = new Mover(node, remoteShards);
     this.#restored = new RestoredCluster(node);
@@ -313,6 +316,8 @@ export class Shards {
     switch (rpc.type) {
       case 'news':
         return this.#pollResponder.respond(rpc);
+      case 'lastMessage':
+        return this.#pollResponder.lastMessageIndex();
       case 'report':
         return this.#report();
       case 'change':

@@ -10,7 +10,7 @@ import { FIRST_MAP } from '../../../store/slots/state.ts';
 import type { ClientAddress } from '../../../transport/identity.ts';
 import { hostOf } from '../../addresses.ts';
 import { majorityOf } from '../../routing/replica-count.ts';
-import { Signal, type ShardNode } from '../node.ts';
+import { readIndexRound, Signal, type ShardNode } from '../node.ts';
 import type { Message, PollResult, RpcRequest, ShardView } from '../rpc.ts';
 
 /** Long-poll timeout. When it expires, the node responds even if nothing has changed. */
@@ -99,6 +99,11 @@ export class PollResponder {
           messages,
         };
     }
+  }
+
+  async lastMessageIndex(): Promise<number> {
+    await readIndexRound(this.#node);
+    return this.#retained.at(-1)?.index ?? 0;
   }
 
   /**

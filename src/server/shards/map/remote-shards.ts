@@ -55,6 +55,8 @@ export interface RemoteShardWatcher {
 export class RemoteShards {
   /** Signalled whenever the slot map may have changed. */
   readonly changed: Signal;
+  /** Signalled whenever the `index` of a shard may have risen. */
+  readonly polled: Signal;
   readonly #node: ShardNode;
   readonly #watcher: RemoteShardWatcher;
   readonly #byName = new Map<string, RemoteShard>();
@@ -68,6 +70,7 @@ export class RemoteShards {
     this.#node = node;
     this.#watcher = watcher;
     this.changed = new Signal(node.clock);
+    this.polled = new Signal(node.clock);
   }
 
   get all(): readonly RemoteShard[] {
@@ -232,6 +235,7 @@ export class RemoteShards {
     remoteShard.problem = null;
     remoteShard.index = Math.max(index, remoteShard.index ?? 0);
     if (messages?.length !== 0) this.#watcher.messages(messages);
+    this.polled.notify();
     if (view === null) return;
     const newest = before === null || view.term >= before.term ? view : before;
     remoteShard.view = {
