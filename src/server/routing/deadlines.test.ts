@@ -1,7 +1,13 @@
 import { beforeEach, expect, test } from 'vitest';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
+import { Users } from '../access/users.ts';
+import { catalogue } from '../commands/table.ts';
 import { ManualClock } from '../testing/clock.ts';
-import { OTHER } from '../testing/engine.ts';
-import { DeadlineChecker, Deadlines, ExpiredRpcError, TRANSIT_MS_MAX } from './deadlines.ts';
+import { FakeEngine, OTHER } from '../testing/engine.ts';
+import { newGroup, RecordingClient, requestOf } from '../testing/requests.ts';
+import { DeadlineChecker, Deadlines, ExpiredRpcError, type SendRpc, TRANSIT_MS_MAX } from './deadlines.ts';
+import { Forwarder } from './follower.ts';
+import { runForwarded } from './leader.ts';
 
 const DAY_MS = 86_400_000;
 let clock: ManualClock;
@@ -16,7 +22,7 @@ const run = async (requests: Uint8Array): Promise<Uint8Array> => {
   return Buffer.from('done');
 };
 const send = (text: string): Promise<string> =>
-  deadlines.send(OTHER.id, Buffer.from(text), new AbortController().signal).then(
+  deadlines.send(OTHER.id, Buffer.from(text), new AbortController().signal, -Infinity).then(
     (outcomes) => Buffer.from(outcomes).toString(),
     (error) => (error instanceof ExpiredRpcError ? 'expired' : `sent: ${error.sent}`),
   );
@@ -44,9 +50,36 @@ test('an RPC that arrives after its deadline does not run', async () => {
   expect([ran, pauses]).toEqual([['prompt'], 0]);
 });
 
-test('over a slow link, the second attempt has enough time', async () => {
+test('over a slow link, a retry has enough time, but the next write has the usual deadline', async () => {
+  const engine = new FakeEngine();
+  const checker = new DeadlineChecker(leader.clock);
+  const attempts: string[] = [];
+  const ask: SendRpc = (_to, body) => {
+    for (const each of [clock, leader.clock]) each.now += transitMs;
+    attempts.push('expired');
+    return checker.respond(leader.engine, body, (requests) => {
+      attempts[attempts.length - 1] = 'run';
+      return runForwarded(engine, requests, new Users(null, catalogue));
+    });
+  };
+  const forwarder = new Forwarder({
+    target: { leader: () => OTHER.id, format: () => FORMAT_MAX, appliedIndex: () => 0 },
+    clock,
+    ask,
+    deadlines: new Deadlines(clock, ask, () => {}),
+  });
+  const attemptsOfWrite = async (): Promise<string[]> => {
+    const client = new RecordingClient();
+    const group = (client.group = newGroup());
+    forwarder.submit(group.add([requestOf('SET a 1', client)]));
+    await expect.poll(() => (clock.turn(), group.length), { interval: 1 }).toBe(0);
+    return attempts.splice(0);
+  };
+  await attemptsOfWrite();
   transitMs = 8 * TRANSIT_MS_MAX;
-  expect([await send('a'), await send('a')]).toEqual(['expired', 'done']);
+  expect(await attemptsOfWrite()).toEqual(['expired', 'run']);
+  transitMs = 2 * TRANSIT_MS_MAX;
+  expect(await attemptsOfWrite()).toEqual(['expired', 'run']);
 });
 
 test('an RPC runs only in the term that it is for', async () => {

@@ -21,7 +21,7 @@ import { type Interruptions, PAUSE_MS } from '../abandonment/interruptions.ts';
 import type { Clock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 
-/** How long an RPC may be on its way. After one has expired, the next get twice its round trip more. */
+/** How long an RPC may be on its way. If it expires, its retry gets twice its round trip more. */
 export const TRANSIT_MS_MAX: number = 1000;
 /** How much faster than another a clock may run. NTP slews each by at most 500 ppm. */
 const DRIFT_MAX = 0.001;
@@ -35,8 +35,15 @@ export type SendRpc = (to: NodeId, body: Uint8Array, signal: AbortSignal) => Pro
 
 /** The leader has run nothing, and the requests can be retried immediately. */
 export class ExpiredRpcError extends RpcError {
-  constructor() {
+  /**
+   * The retry may take longer by the time that is left until then, in case the link is slow. Later writes
+   * must not: the cause may have been a stall, and they could run after a whole partition.
+   */
+  readonly extendedUntil: number;
+
+  constructor(extendedUntil: number) {
     super('the forwarded requests reached the leader after their deadline', false);
+    this.extendedUntil = extendedUntil;
   }
 }
 
@@ -61,8 +68,6 @@ export class Deadlines {
   /** The deadlines of the RPCs in flight. */
   readonly #inFlight = new Map<AbortSignal, number>();
   #reading: ClockReading | null = null;
-  /** The time from now until then is added to each deadline. */
-  #extendedUntil = -Infinity;
 
   /** `onPause` is called if this node's clock has stood still, as that of a suspended machine does. */
   constructor(clock: Clock, send: SendRpc, onPause: () => void) {
@@ -71,12 +76,19 @@ export class Deadlines {
     this.#onPause = onPause;
   }
 
-  readonly send: SendRpc = async (leader, requests, signal) => {
+  /** Like {@link SendRpc}. For `extendedUntil`, see {@link ExpiredRpcError}. */
+  async send(
+    leader: NodeId,
+    requests: Uint8Array,
+    signal: AbortSignal,
+    extendedUntil: number,
+  ): Promise<Uint8Array> {
     const reading = this.#reading;
+    let retryExtendedUntil = -Infinity;
     if (reading?.leader === leader) {
       const now = this.#clock.monotonic();
       const time = reading.time + (1 - DRIFT_MAX) * (now - reading.receivedAt);
-      const deadline = time + TRANSIT_MS_MAX + Math.max(0, this.#extendedUntil - now);
+      const deadline = time + TRANSIT_MS_MAX + Math.max(0, extendedUntil - now);
       this.#inFlight.set(signal, deadline);
       const request = encodeRequest(reading.term, deadline, requests);
       const outcomes = await this.#exchange(leader, request, signal).finally(() =>
@@ -84,11 +96,11 @@ export class Deadlines {
       );
       if (outcomes.length > 0) return outcomes;
       const expiredAt = this.#clock.monotonic();
-      this.#extendedUntil = expiredAt + 2 * (expiredAt - now);
+      retryExtendedUntil = expiredAt + 2 * (expiredAt - now);
     } else await this.#readClock(leader, signal);
-    if (this.#reading?.leader === leader) throw new ExpiredRpcError();
+    if (this.#reading?.leader === leader) throw new ExpiredRpcError(retryExtendedUntil);
     throw new RpcError(`${leader} has not confirmed that it is the leader`, false);
-  };
+  }
 
   /** Asks the leader to propose no more writes of the RPC that was sent with this signal. */
   withdraw(leader: NodeId, signal: AbortSignal): void {

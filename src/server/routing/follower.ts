@@ -21,8 +21,8 @@
  * Writes whose clients have given up are not sent (`abandonment/client-wait.ts`), and those that are sent
  * have a deadline (`deadlines.ts`).
  *
- * A blocked client waits here, not on the leader: this node sees changes as it applies the log, and then
- * retries the command.
+ * No RPC waits for a blocked client. Its outcome is `blocked`, and `wait-registrar.ts` or a later retry
+ * continues from there.
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Wait } from '../../store/context.ts';
@@ -274,7 +274,12 @@ export class Forwarder implements GroupRoute {
     // The leader can postpone the replies to reads, but not those to writes, so these go first.
     groups.sort((one, other) => Number(other.hasSentWrites) - Number(one.hasSentWrites));
     const requests: ForwardableRequest[] = [];
-    for (const queued of groups) queued.addSentTo(requests);
+    let extendedUntil = -Infinity;
+    for (const queued of groups) {
+      queued.addSentTo(requests);
+      if (queued.hasSentWrites) extendedUntil = Math.max(extendedUntil, queued.extendedUntil);
+      queued.extendedUntil = -Infinity;
+    }
     const at = (level.sentAt = clock.monotonic());
     const rpc: InFlightRpc = {
       leader,
@@ -289,8 +294,11 @@ export class Forwarder implements GroupRoute {
     this.#inFlight.add(rpc);
     this.#checkLater();
     let hasExpired = false;
-    const outcomes = await this.#exchange(rpc, contents.format).catch((error: unknown) => {
-      hasExpired = error instanceof ExpiredRpcError;
+    const outcomes = await this.#exchange(rpc, contents.format, extendedUntil).catch((error: unknown) => {
+      if (error instanceof ExpiredRpcError) {
+        hasExpired = true;
+        for (const queued of groups) queued.extendedUntil = error.extendedUntil;
+      }
       return outcomesWithoutResponse(requests, error);
     });
     level.rpcs--;
@@ -356,15 +364,16 @@ export class Forwarder implements GroupRoute {
     return isRejected && queued.length > 0;
   }
 
-  async #exchange(rpc: InFlightRpc, format: number): Promise<ForwardedOutcome[]> {
+  async #exchange(rpc: InFlightRpc, format: number, extendedUntil: number): Promise<ForwardedOutcome[]> {
     const { leader, requests, controller } = rpc;
     if (requests.length === 0) return [];
     const { target, deadlines, ask } = this.#options;
     const hasDeadline = format >= FORMAT_OF.forwardingDeadlines && requests.some(isWrite);
-    const send = (hasDeadline ? deadlines?.send : null) ?? ask;
     const memoryShare = this.#inFlight.size > 1 ? OVERLAP_MEMORY_SHARE : 1;
     const body = encodeRequests(requests, format, target.appliedIndex(), memoryShare);
-    const response = await send(leader, body, controller.signal);
+    const response = await (hasDeadline && deadlines !== undefined
+      ? deadlines.send(leader, body, controller.signal, extendedUntil)
+      : ask(leader, body, controller.signal));
     rpc.notice = readNotice(new ByteReader(response));
     return outcomesOf(requests, response);
   }

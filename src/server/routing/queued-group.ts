@@ -75,6 +75,8 @@ export class QueuedGroup {
   postponements = 0;
   /** Whether the requests in the RPC include a write. */
   hasSentWrites = false;
+  /** Set while the group's last RPC has expired: see `ExpiredRpcError`. */
+  extendedUntil: number = -Infinity;
   #slowCalls = 0;
   readonly #queued: QueuedRequest[] = [];
   /** How many of the requests are in an RPC. */
