@@ -32,7 +32,8 @@ if $PROGRAM_NAME == __FILE__
       Work.set(queue: 'Sidekiq').perform_async(number)
       Work.perform_async(number)
       report('acknowledged', number)
-    rescue Redis::BaseConnectionError => e
+    # redis-rb 4 does not wrap the errors of a connection that ends during its TLS handshake.
+    rescue Redis::BaseConnectionError, Errno::ECONNRESET, OpenSSL::SSL::SSLError => e
       warn e.inspect
     end
     sleep 0.1
