@@ -12,6 +12,8 @@ import { until } from '../../support/wait.ts';
 const PAGE = readFileSync(new URL('../../../docs/operations/migrate.md', import.meta.url), 'utf8');
 const STEPS = Array.from(PAGE.matchAll(/^\$ kvorum (.*)$/gm), ([, line]) => line!);
 const JOBS_PER_PHASE = 300;
+/** A comparison needs a copy that lags by less than its pause, so the load must not saturate the machine. */
+const JOB_INTERVAL_MS = { usual: 2, comparing: 50 };
 
 test('BullMQ moves to the cluster and back, and completes every accepted job', async () => {
   const redis = await startRedis();
@@ -19,6 +21,7 @@ test('BullMQ moves to the cluster and back, and completes every accepted job', a
   const [accepted, completed] = [new Set<number>(), new Set<number>()];
   const end = new AbortController();
   let next = 0;
+  let intervalMs = JOB_INTERVAL_MS.usual;
 
   /** Starts a producer and a worker. Returns a function that stops them abruptly, as a restart does. */
   function startApplication(server: Secured & { readonly port: number }): () => void {
@@ -42,7 +45,7 @@ test('BullMQ moves to the cluster and back, and completes every accepted job', a
         const job = next++;
         await queue.add('send', job, { delay: job % 5 === 0 ? 3000 : 0, removeOnComplete: true });
         accepted.add(job);
-        await new Promise((resolve) => setTimeout(resolve, 2));
+        await new Promise((resolve) => setTimeout(resolve, intervalMs));
       }
     })().catch(() => {});
     const stop = (): void => {
@@ -76,7 +79,9 @@ test('BullMQ moves to the cluster and back, and completes every accepted job', a
   let stop = startApplication(redis);
   await complete('import --check');
   await follow('import --follow');
+  intervalMs = JOB_INTERVAL_MS.comparing;
   await complete('compare');
+  intervalMs = JOB_INTERVAL_MS.usual;
   await complete('import --cutover');
   stop();
   stop = startApplication(leader);
