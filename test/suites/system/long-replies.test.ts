@@ -95,6 +95,22 @@ describe.for([
   });
 });
 
+test('a proxy delivers the rest of a reply after the other shard has stalled', async () => {
+  const socket = send('MULTI', fill('{a}'), ...gets('{a}'), 'DEL {a}', 'EXEC', 'QUIT');
+  await until('the socket to fill', async () => (await heldBytes()) > MIB / 2);
+  const failedPolls = (): number => sharded.shards.get('main')!.logOf(proxy).split('cannot poll').length;
+  const signal = (name: NodeJS.Signals) =>
+    sharded.shards.get('s2')!.nodes.forEach(({ process }) => process!.kill(name));
+  const before = failedPolls();
+  onTestFinished(() => signal('SIGCONT'));
+  signal('SIGSTOP');
+  await until('a failed poll', () => failedPolls() > before);
+  const text = transcript(socket);
+  await until('the proxy to need the next chunk', async () => (await heldBytes()) < MIB / 2);
+  signal('SIGCONT');
+  expect(await text).toContain(`*6 *1 :0 ${VALUES} :1 +OK`);
+});
+
 test('a proxy closes the connection if the leader dies within a reply', async () => {
   const socket = send('MULTI', fill('{a}'), ...gets('{a}'), 'EXEC', 'PING');
   await until('the socket to fill', async () => (await heldBytes()) > MIB / 2);

@@ -11,6 +11,7 @@ import { replyTooLong } from '../../errors.ts';
 import { Deadlines, type SendRpc } from '../../routing/deadlines.ts';
 import { Forwarder } from '../../routing/follower.ts';
 import { BUFFERED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import { isStreamRequest } from '../../routing/reply-streams.ts';
 import { routeInternal, type GroupRoute } from '../../routing/router.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import type { Channel } from '../../transactions/participants.ts';
@@ -201,8 +202,9 @@ export class ShardClient {
     const { name, clusterId } = remoteShard.record;
     const ask: SendRpc = async (url, bytes, signal) => {
       // Fail fast: at an unresponsive shard, these requests would wait a full timeout after the previous
-      // ones.
-      if (remoteShard.problem !== null) throw new ShardError(`CLUSTERDOWN ${remoteShard.problem}`, false);
+      // ones. But a reply that is not fetched is lost, although its write may be committed.
+      if (remoteShard.problem !== null && !isStreamRequest(bytes))
+        throw new ShardError(`CLUSTERDOWN ${remoteShard.problem}`, false);
       return (await sendShardRpc(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes;
     };
     const forwarder = new Forwarder({
