@@ -81,7 +81,10 @@ export class LeadershipLog {
     else this.#leaderlessSince ??= now;
     this.#count({ leader, term }, event, pausedMs);
     const before = this.#lastLeader;
-    const wasDeposed = before.leader === this.#node.id && term > before.term && !this.wasTransferring;
+    // A successor asks for this node's vote before it leads. A node that resumes from a suspension may begin
+    // a transfer because its clock looks skewed, but the election is over by then.
+    const isTransfer = this.wasTransferring && leader === null;
+    const wasDeposed = before.leader === this.#node.id && term > before.term && !isTransfer;
     this.#lastLeader = { leader, term };
     for (const listener of this.listeners) listener(wasDeposed);
   }

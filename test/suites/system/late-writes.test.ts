@@ -1,5 +1,6 @@
 /** A write that its client has repeated elsewhere must not replace that client's later writes. */
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectSecurely } from 'node:tls';
@@ -50,13 +51,20 @@ async function expectNewValues(node: NodeProcess): Promise<void> {
   expect(await call(node, 'MGET', ...KEYS)).toEqual(KEYS.map(() => 'new'));
 }
 
-async function expectPauseToLoseNothing(victim: NodeProcess, other: NodeProcess): Promise<void> {
+async function expectPauseToLoseNothing(
+  victim: NodeProcess,
+  other: NodeProcess,
+  signal: NodeJS.Signals = 'SIGSTOP',
+): Promise<void> {
   const [idle, kept, closed] = [
     await connectTo(victim),
     await established(victim),
     await established(victim),
   ];
-  victim.process!.kill('SIGSTOP');
+  victim.process!.kill(signal);
+  await until('the node to stop', () =>
+    readFileSync(`/proc/${victim.process!.pid}/stat`, 'utf8').includes(') T '),
+  );
   kept.write(outdated('{a}open'));
   closed.end(outdated('{a}closed'));
   const [http, multi, ...backlog] = [victim.httpPort, ...Array(100).fill(victim.port)].map(open);
@@ -78,14 +86,22 @@ test.each(['follower', 'leader'] as const)('a paused %s runs none of its old inp
   if (role === 'follower') expect((await scrape(victim))['abandoned_writes_total']).toBe(103);
 });
 
-test.each(['follower', 'leader'] as const)(
-  'a suspended %s, whose clock shows no pause, runs none either',
-  async (role) => {
+test.each([
+  ['follower', 'sockets'],
+  ['leader', 'sockets'],
+  ['leader', 'timers'],
+] as const)(
+  'a suspended %s, whose clock shows no pause, runs none either if it resumes with its %s',
+  async (role, first) => {
     const cluster = emptyCluster(['--proxy']);
     for (const node of await cluster.addPeers(3)) node.nodeArgs = [SUSPENDED];
     await cluster.launchAll();
     const victim = await cluster[role]();
-    await expectPauseToLoseNothing(victim, cluster.nodes.find((node) => node !== victim)!);
+    await expectPauseToLoseNothing(
+      victim,
+      cluster.nodes.find((node) => node !== victim)!,
+      first === 'timers' ? 'SIGURG' : 'SIGSTOP',
+    );
   },
 );
 

@@ -9,3 +9,6 @@ performance.now = () => {
   last = now;
   return now - hidden;
 };
+
+// After SIGSTOP, an idle node reads its sockets first. After this signal, it runs its timers first.
+process.on('SIGURG', () => setImmediate(() => process.kill(process.pid, 'SIGSTOP')));
