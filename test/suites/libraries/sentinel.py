@@ -12,7 +12,6 @@ program, *ports = sys.argv[1:]
 password = os.environ["KVORUM_PASSWORD"]
 ca_file = os.environ.get("KVORUM_TLS_CA")
 tls = {"ssl": True, "ssl_ca_certs": ca_file} if ca_file else {}
-sentinel_kwargs = {"socket_timeout": 1, "socket_connect_timeout": 1, "retry": None, **tls}
 
 
 def report(event, number):
@@ -36,7 +35,7 @@ if program == "redis-py":
         addresses,
         socket_timeout=5,
         socket_connect_timeout=1,
-        sentinel_kwargs=sentinel_kwargs,
+        sentinel_kwargs={"socket_timeout": 1, "socket_connect_timeout": 1, "retry": None, **tls},
     )
     master = sentinel.master_for("mymaster", password=password, **tls)
     repeat(lambda number: master.rpush("redis-py", number), (redis.ConnectionError, redis.TimeoutError))
@@ -49,9 +48,10 @@ app.conf.broker_transport_options = {
     "master_name": "mymaster",
     "socket_timeout": 5,
     "socket_connect_timeout": 1,
-    "sentinel_kwargs": sentinel_kwargs,
+    "sentinel_kwargs": {"socket_timeout": 1, "socket_connect_timeout": 1, "retry": None},
 }
 if ca_file:
+    app.conf.broker_transport_options["sentinel_kwargs"].update(tls)
     app.conf.broker_use_ssl = {"ssl_cert_reqs": "required", "ssl_ca_certs": ca_file}
 
 
