@@ -71,9 +71,15 @@ export class KeyWait {
     return this.begun && this.#connection.pipeline.route === 'log';
   }
 
-  /** Null unless the client is in another node's queue. Resolves to whether it has left unserved. */
+  /**
+   * Null unless the client is in another node's queue, or in this node's next entry, where a later push could
+   * still serve it. Resolves to whether it has left unserved.
+   */
   whenLeftLeader(): Promise<boolean> | null {
-    return this.waiter?.isAtLeader === true ? (this.#leftLeader ??= Promise.withResolvers()).promise : null;
+    const { closed, closing } = this.#connection;
+    const isInEntry = this.waiter === null && this.isBlocked && this.#request?.waits?.inEntry !== undefined;
+    const mayBeServed = this.waiter?.isAtLeader === true || (isInEntry && !closed && !closing);
+    return mayBeServed ? (this.#leftLeader ??= Promise.withResolvers()).promise : null;
   }
 
   /** The keys that the client is blocked on. */

@@ -67,15 +67,17 @@ describe('UNBLOCK', () => {
     expect(await flags()).toBe('b');
     one.request('INFO clients', 'CLIENT UNBLOCK 2');
     expect(await one.bulk()).toContain('blocked_clients:1');
-    await one.expect(':1');
     engine.settle();
+    await one.expect(':1');
     await two.expect('*-1');
     await engine.whenOpen(1);
-    await one.exchange(['CLIENT UNBLOCK 2 ERROR', ':1']);
+    one.request('CLIENT UNBLOCK 2 ERROR');
+    await arrived();
     applyEntry(engine.store, 1000, 'RPUSH k v');
     engine.lastProposedIndex += 1;
-    // The key has an element by now, so the client gets that element despite CLIENT UNBLOCK.
+    // The key has an element by now, so the client gets that element, and was not unblocked.
     engine.settle();
+    await one.expect(':0');
     await two.expect('*2\r\n$1\r\nk\r\n$1\r\nv');
     engine.holding = false;
   });
