@@ -1,6 +1,7 @@
 /**
  * Tests the CLIENT subcommands that close, pause, unblock and mute connections. Errors match Redis 7.0.15.
  */
+import { setImmediate as endOfTurn } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { sha1 } from '../../store/scripts/sha1.ts';
 import type { ClientPort } from '../clients/client-port.ts';
@@ -88,6 +89,19 @@ describe('UNBLOCK', () => {
     two.request('BLPOP k 0');
     await one.expect(':1', '+PONG');
     await two.expect('*-1');
+  });
+
+  test('replies 0 if a command that is read later in the same turn finds an element', async () => {
+    await one.exchange(['RPUSH k v', ':1']);
+    engine.holding = true;
+    one.request('CLIENT UNBLOCK 2');
+    two.request('BLPOP k 0');
+    await engine.whenOpen(1);
+    await endOfTurn();
+    engine.settle();
+    await one.expect(':0');
+    await two.expect('*2\r\n$1\r\nk\r\n$1\r\nv');
+    engine.holding = false;
   });
 
   test('replies in order inside a transaction', async () => {

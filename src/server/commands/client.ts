@@ -7,7 +7,7 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR, rejectWith } from '../../store/errors.ts'
 import { parseInteger } from '../../store/base/integer.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { TIMED_OUT, UNBLOCKED } from '../engine/blocking/blocked-clients.ts';
+import { type Ending, TIMED_OUT, UNBLOCKED } from '../engine/blocking/blocked-clients.ts';
 import { wrongSubcommand } from '../errors.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
 import { redirectOf, trackingSubcommands } from './client-tracking.ts';
@@ -154,7 +154,7 @@ export const clientCommands: readonly LocalCommand[] = [
           usage: '<client-id> [TIMEOUT|ERROR]',
           arity: -3,
           summary: 'Unblocks a blocked client, as if its timeout had passed or with an error.',
-          differs: ONE_NODE,
+          differs: `${ONE_NODE} It can reply 1 for a client that is being served at that moment, which then gets its result.`,
           since: '5.0.0',
           run: unblock,
         },
@@ -273,9 +273,18 @@ function unblock(connection: ClientConnection, args: readonly string[], reply: R
     if (target?.unblock(ending) === true)
       replyAfterWaits(connection, [target], reply, (later, isUnserved) => later.integer(Number(isUnserved)));
     else if (target === undefined || connection.inTransaction) reply.integer(0);
-    // The sockets of one turn are read in any order: a BLPOP that came first may still be unread.
-    else connection.later(endOfTurn((later) => later.integer(target.unblock(ending) ? 1 : 0)));
+    else connection.later(unblockAfterTurn(target, ending));
   }
+}
+
+/** The sockets of one turn are read in any order: a BLPOP that came first may still be unread. */
+async function unblockAfterTurn(
+  target: ClientConnection,
+  ending: Ending,
+): Promise<(reply: ReplyWriter) => void> {
+  await endOfTurn();
+  const isUnblocked = target.unblock(ending) && ((await target.keyWait.whenLeftLeader()) ?? true);
+  return (reply) => reply.integer(Number(isUnblocked));
 }
 
 /** Replies when the leader knows that the waits of `ended` are over, so that no later write serves them. */
