@@ -19,6 +19,7 @@ import { RespConnection } from './resp-connection.ts';
 
 const CLIENTS = ['connect', 'connect', 'connect', 'resp'] as const;
 const READ_INTERVAL_MS = 40;
+const CHECK_INTERVAL_MS = 2000;
 const VIOLATIONS_SHOWN = 5;
 
 export const locks: SoakWorkload = {
@@ -35,7 +36,8 @@ export const locks: SoakWorkload = {
       for (const kind of CLIENTS) await clients.start(kind);
       const grants = new Set<string>();
       const observers = LOCKS.map(({ name }) => observe(soak, clients, name, grants));
-      await soak.underFaults(() => clients.check() && grants.size, clients.disturb(), ...observers);
+      const activities = [clients.disturb(), continueUntilContended(soak, clients), ...observers];
+      await soak.underFaults(() => clients.check() && grants.size, ...activities);
       await finish(soak, clients);
     } catch (error) {
       problems.push(inspect(error));
@@ -51,6 +53,16 @@ export const locks: SoakWorkload = {
     throw new Error([...problems, `${violations.length} violations`].join('\n'));
   },
 };
+
+/** On a slow machine, the faults can take up the whole time of a short run. */
+async function continueUntilContended(soak: Soak, clients: ClientProcesses): Promise<void> {
+  let isContended = false;
+  soak.isComplete = () => isContended;
+  while (!isContended && (await soak.pause(CHECK_INTERVAL_MS))) {
+    const { handoffs, acceptedWrites } = checkLocks(clients.history()).counts;
+    isContended = handoffs > 0 && acceptedWrites > 0;
+  }
+}
 
 async function observe(soak: Soak, clients: ClientProcesses, lock: string, grants: Set<string>) {
   const connection = new RespConnection(soak.machines.all.map(({ port }) => port));
