@@ -16,11 +16,14 @@ import { PreviousRelease } from '../../support/release.ts';
 const SMALL = ['--memory', '128mb'];
 const SECRET = ['--cluster-secret', 'a-secret-of-the-test'];
 const KEYS = Array.from({ length: 100 }, (_, at) => `key${at}`);
-/** Needs far more memory than a small node has, and much less than a large one. */
+/**
+ * Needs far more memory than a small node has, and much less than a large one. Each lookup copies a string
+ * into the heap, which fills it much sooner than short elements would.
+ */
 const sortInto = (target: string): string[] => [
   'SORT',
   'ids',
-  ...Array.from({ length: 600 }, () => ['GET', '#']).flat(),
+  ...Array.from({ length: 16 }, () => ['GET', 'row:*']).flat(),
   'STORE',
   target,
 ];
@@ -71,7 +74,8 @@ async function crashLoop(size: number, args: readonly string[] = []): Promise<Cl
     Object.assign(node, { main: before.main, entry: [...node.entry, ...SMALL] });
   await allReady(cluster);
   const leader = await cluster.leader();
-  await send(leader, ['RPUSH', 'ids', ...Array.from({ length: 20_000 }, (_, at) => `${at}`)]);
+  await send(leader, ['RPUSH', 'ids', ...Array.from({ length: 20_000 }, () => '0')]);
+  await send(leader, ['SET', 'row:0', 'x'.repeat(1000)]);
   expect(await send(leader, ...KEYS.map((key) => ['SET', key, key]))).toEqual(KEYS.map(() => 'OK'));
   if (args.includes('--backup-to'))
     await until(
