@@ -112,6 +112,15 @@ describe.each([
     await client.expect(invalidate('k'), '+PONG');
   });
 
+  test('the keys of a blocked read are tracked from then on', async () => {
+    client.request('CLIENT TRACKING ON', 'XADD s 1-1 f v', 'XREAD BLOCK 0 STREAMS s $');
+    await client.expect('+OK', bulk('1-1'));
+    await until(() => follower.blocked.size > 0);
+    await other.exchange(['DEL s', ':1']);
+    replicate();
+    await client.expect(invalidate('s'));
+  });
+
   test('an invalidation follows a transaction with a local command', async () => {
     client.request('CLIENT TRACKING ON', 'MULTI', 'GET k', 'CLIENT GETNAME', 'SET k 1', 'EXEC');
     await client.expect(

@@ -169,6 +169,7 @@ export class KeyWait {
     const { engine, router } = client.port;
     const error = client.stateRejection(waiterBytes(wait), WHAT);
     if (error !== null) return this.#reject(error);
+    client.tracker?.onBlocked(request);
     const submit =
       client.pipeline.route === 'read'
         ? null

@@ -27,7 +27,7 @@
  */
 import { LargeMap } from '../../store/base/large-map.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
-import { type DataCommand, keysOf, runCommand } from '../../store/command.ts';
+import { type Call, type DataCommand, keysOf, runCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import type { ClientMemory } from '../client-memory.ts';
@@ -146,6 +146,11 @@ export class Tracker {
     const forwarded = (this.forwarded ??= new ForwardedReads(pushes, this.#reads));
     for (const call of callsOf(request))
       for (const key of forwarded.keysOf(call)) this.#tracking.addForwardedRead(this, key);
+  }
+
+  /** As in Redis, a read counts even if it blocks. It may have run on the leader, and has no reply yet. */
+  onBlocked({ command, args }: Call): void {
+    if (this.#reads.has(command)) for (const key of keysOf(command, args)) this.#tracking.remember(this, key);
   }
 
   #wrap(command: DataCommand, role: Role): DataCommand {
