@@ -44,6 +44,12 @@ export const INTENDED: readonly Intended[] = [
   // No generated conversation needs an allowance for this row.
   { where: 'scripts and `SWAPDB`' },
   {
+    where: 'a script of a tracking client',
+    // These connections never track keys while they run a script.
+    omits: ({ connection, request }, { hasFollowers }) =>
+      hasFollowers && request.startsWith('EVAL ') && !['a', 'x', 'y'].includes(connection),
+  },
+  {
     where: 'a closed connection',
     barrier: (step, { hasFollowers }) =>
       hasFollowers &&
