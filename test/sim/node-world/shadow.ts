@@ -294,10 +294,11 @@ export class Shadow implements DurableState {
       const kept = this.#entries.slice(0, Math.max(0, first.index - this.#base.index - 1));
       shapes.push({ base: this.#base, entries: [...kept, ...this.#appending.entries] });
     }
-    const installed = this.#resetting ?? snapshot;
-    if (installed !== null && this.#files.has(installed.index)) {
+    // A newer snapshot can arrive while the log is still being reset to an earlier one.
+    for (const installed of [this.#resetting, snapshot]) {
+      if (installed === null || !this.#files.has(installed.index)) continue;
       const { index, term } = installed;
-      if (this.#resetting !== null || this.termAt(index) !== term)
+      if (installed === this.#resetting || this.termAt(index) !== term)
         shapes.push({ base: { index, term }, entries: [] });
     }
     return shapes;
