@@ -10,12 +10,6 @@ export const APPLY_SLICE_MS: number = 50;
  * The same on a lagging node. The cluster may need its vote and its acknowledgements, which take many turns.
  */
 export const LAGGING_SLICE_MS: number = 5;
-/**
- * For this long after a change of leader, a lagging node also sleeps between slices. Otherwise its backlog
- * would use up a CPU quota, and each step of the failover would wait for the next period.
- */
-export const FAILOVER_MS: number = 300;
-export const FAILOVER_SLEEP_MS: number = 100;
 /** The commit of an entry with a higher estimate is announced before it is applied: see `raft/busy.ts`. */
 export const SLOW_ENTRY_STEPS: number = 20_000_000;
 /** A TLS socket completes only one write in each turn of the event loop, so an announcement needs a turn. */
@@ -30,7 +24,6 @@ export class ApplyPacer {
   readonly #resume: () => void;
   /** Time that entries have taken since the last pause. */
   #sliceMs = 0;
-  #failoverEndsAt = -Infinity;
 
   /** `resume`: passes `applyMore` to the core. */
   constructor(clock: Clock, resume: () => void) {
@@ -44,15 +37,9 @@ export class ApplyPacer {
     const limitMs = isLagging ? LAGGING_SLICE_MS : APPLY_SLICE_MS;
     if (this.#sliceMs < limitMs) return hasMore ? { type: 'applyMore' } : null;
     this.#sliceMs = 0;
-    if (isLagging && this.#clock.monotonic() < this.#failoverEndsAt)
-      this.#clock.after(FAILOVER_SLEEP_MS, this.#resume);
     // If the entry ran in a socket's callback, the first call comes before sockets are read again.
-    else this.#clock.soon(() => this.#clock.soon(this.#resume));
+    this.#clock.soon(() => this.#clock.soon(this.#resume));
     return { type: 'applyPaused', entryMs: ms };
-  }
-
-  leaderChanged(isLeading: boolean): void {
-    this.#failoverEndsAt = isLeading ? -Infinity : this.#clock.monotonic() + FAILOVER_MS;
   }
 
   commitAnnounced(): void {

@@ -783,7 +783,6 @@ export class Driver implements Engine {
         break;
       case 'leadership':
         this.leadership.changed(effect, event);
-        this.#pacer.leaderChanged(this.leading);
         this.#preferredLeader.leadershipChanged();
         this.view.entryAges.clear();
         if (effect.role !== 'leader') this.#requests.leadershipLost();
