@@ -1,11 +1,27 @@
 /**
  * Decides which requests may run, and accounts for the memory of those that were accepted.
  *
- * Backpressure, free memory and the cluster version are checked when a request is submitted. Slot ownership
- * (`gate.ts`), slot locks (`slot-waits.ts`) and permissions (`permission.ts`) are checked when a read runs,
- * or just before a write is proposed. Those checks are exact: nothing is proposed after a change of users or
- * slots until that change is applied, and a new leader proposes nothing until it has applied all earlier
- * entries.
+ * These checks can reject or delay a write, in this order:
+ *
+ * | when | check | file |
+ * |---|---|---|
+ * | it is parsed | unread replies | `clients/back-pressure.ts` |
+ * | | login, arguments, CLIENT PAUSE, slots | `clients/dispatch.ts` |
+ * | it is forwarded | its deadline | `routing/deadlines.ts` |
+ * | it is submitted | pending bytes | this file |
+ * | | free memory | `eviction.ts` |
+ * | | the cluster version | `request.ts` |
+ * | | time for slow requests | `slices/write-slices.ts` |
+ * | its batch is next | waits for speed, and for safety | `batching/delays.ts`, `batching/holds.ts` |
+ * | it is proposed | slot locks, slot ownership | `slot-waits.ts`, `gate.ts` |
+ * | | whether its client has given up | `abandonment/client-wait.ts` |
+ * | | permissions | `access/permission.ts` |
+ * | | disk space | `deletions.ts`, `disk-space.ts` |
+ * | | memory, in formats without an allowance | `dry-run.ts` |
+ * | | leadership, uncommitted bytes | `raft/node.ts` |
+ * | it is applied | the memory allowance, the step limit | `store/budget.ts` |
+ *
+ * The slots and permissions of a read are checked when it runs. The holds make those checks exact for writes.
  *
  * A request that fails a check is replaced by its error reply, which keeps its position.
  */
@@ -14,7 +30,7 @@ import { UNLIMITED } from '../../store/budget.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { busy, diskFull, versionError } from '../errors.ts';
-import { type Batch, BATCH_BYTES_MAX, isBarrier, type WriteBatch } from './batching/batch.ts';
+import { type Batch, BATCH_BYTES_MAX, changesUsersOrSlots, type WriteBatch } from './batching/batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
 import { checkOwnership, isMessage, isPrepare, mayBeStale } from './gate.ts';
 import { BACKPRESSURE, CANCELLED, NOT_LEADER, type NotRun, WRONG_SHARD } from './outcome.ts';
@@ -156,30 +172,31 @@ export class Admission {
       // One pass, because a request that cuts its group must stop only those after it.
       for (let at = 0; at < requests.length; at++) {
         if (checksOwnership) this.#checkOwnership(batch, at, true);
-        this.#checkPermissions(batch, at);
+        this.#checkWrite(batch, at);
       }
       return true;
     }
     const locks = new SlotLocks(shard, pending ?? []);
-    const wasBarrier = batch.isBarrier;
-    batch.isBarrier = false;
+    const hadChange = batch.changesUsersOrSlots;
+    batch.changesUsersOrSlots = false;
     const isComplete = this.slotWaits.admit(batch.takeAll(), {
       lane: 'log',
       locks,
       mayWait: isLeading,
       limit,
       fits: (request) =>
-        requests.length === 0 || (!batch.isBarrier && batch.bytes + sizeOf(request) <= BATCH_BYTES_MAX),
+        requests.length === 0 ||
+        (!batch.changesUsersOrSlots && batch.bytes + sizeOf(request) <= BATCH_BYTES_MAX),
       add: (request, verdict) => {
         const at = this.#add(batch, request, verdict);
-        this.#checkPermissions(batch, at);
+        this.#checkWrite(batch, at);
         const accepted = requests[at] as Request;
         if (batch.skips(accepted)) return;
-        batch.isBarrier ||= isBarrier(accepted);
+        batch.changesUsersOrSlots ||= changesUsersOrSlots(accepted);
         locks.record(accepted);
       },
     });
-    batch.isBarrier ||= wasBarrier;
+    batch.changesUsersOrSlots ||= hadChange;
     if (locks.recorded.size > 0) batch.lockChanges = locks.recorded;
     return isComplete;
   }
@@ -232,15 +249,26 @@ export class Admission {
     else if (typeof verdict === 'string') this.#replace(batch, at, rejectedWith(verdict, request));
   }
 
-  #checkPermissions(batch: Batch, at: number): void {
+  #checkWrite(batch: Batch, at: number): void {
     const request = batch.requests[at] as Request;
-    if (!isWrite(request) || batch.skips(request)) return;
+    if (!isWrite(request) || batch.skips(request) || this.#dropIfUnwanted(batch, at)) return;
+    const allowed = permitted(request);
+    if (allowed !== request) this.#replace(batch, at, allowed);
+  }
+
+  /** Drops a write that its sender has withdrawn, cancelled or abandoned. Returns whether it did. */
+  #dropIfUnwanted(batch: Batch, at: number): boolean {
+    const request = batch.requests[at] as Request;
     const { group } = request.client;
     if (group !== null && (group.isCut || group.owner.isWithdrawn?.() === true))
-      return markNotRun(batch, request, BACKPRESSURE);
-    if (group !== null && !isRetry(request) && isCancelled(request)) return batch.skip(request, CANCELLED);
-    const allowed = permitted(unlessAbandoned(request, 'propose'));
-    if (allowed !== request) this.#replace(batch, at, allowed);
+      markNotRun(batch, request, BACKPRESSURE);
+    else if (group !== null && !isRetry(request) && isCancelled(request)) batch.skip(request, CANCELLED);
+    else {
+      const replacement = unlessAbandoned(request, 'propose');
+      if (replacement === request) return false;
+      this.#replace(batch, at, replacement);
+    }
+    return true;
   }
 
   /**

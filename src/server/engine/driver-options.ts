@@ -50,6 +50,8 @@ export interface DriverOptions
   readonly onFatal: (error: unknown) => void;
   /** Returns how long an entry has taken, for a simulation in which the clock stands still meanwhile. */
   readonly simulatedApplyMs?: (entry: Entry) => number;
+  /** False turns off `batching/delays.ts`, so that tests can show that no guarantee depends on it. */
+  readonly delaysBatches?: boolean;
   /** Sees every step of the core, before its effects are carried out. */
   readonly onStepped?: (node: Node, event: Event, effects: readonly Effect[]) => void;
 }

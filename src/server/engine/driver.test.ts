@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { pino } from 'pino';
-import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { BUSY_MS } from '../../raft/busy.ts';
 import { encodeConfiguration } from '../../raft/configuration.ts';
 import {
@@ -18,14 +18,17 @@ import { BatchEncoder } from '../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import type { Wal } from '../../wal/wal.ts';
+import { DELAY_MS, Interruptions } from '../abandonment/interruptions.ts';
 import { STALL_MS } from '../activity/stalls.ts';
 import { systemClock } from '../clock.ts';
 import type { CpuUsage } from '../cpu-usage.ts';
+import { ManualClock } from '../testing/clock.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
 import { encodeHealthReport } from '../health/health-report.ts';
 import { APPLY_SLICE_MS, LAGGING_SLICE_MS } from './apply-pacer.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';
 import { Driver } from './driver.ts';
+import { rejectedWith, type Request } from './request.ts';
 import { newConfiguration, memberOf, numberedMembers } from '../../raft/testing/configurations.ts';
 
 /** A log in memory whose writes the test completes. */
@@ -83,6 +86,7 @@ let told: string[];
 let passedMs: number;
 let cpuUsage: CpuUsage | null;
 let awaitsShards: () => boolean;
+let overrides: Partial<DriverOptions>;
 
 beforeEach(() => {
   const encoder = new BatchEncoder();
@@ -102,6 +106,7 @@ beforeEach(() => {
   passedMs = 0;
   cpuUsage = null;
   awaitsShards = () => false;
+  overrides = {};
 });
 
 /** A transport that only records its calls. */
@@ -163,6 +168,7 @@ function open(
       settings: '',
       awaitsShards: () => awaitsShards(),
       onFatal: (error) => fatal.push(error),
+      ...overrides,
     },
     transport,
   );
@@ -661,4 +667,150 @@ test('uses the last known client address of a member that has not connected yet'
   expect(noted).toEqual([[n2, facts, [id, n2]]]);
   // A member with an older release has connected: from now on the operator decides on the version.
   expect(notes.beginsAt).toBeNull();
+});
+
+describe('without the waits for speed', () => {
+  const other = asNodeId('n2');
+  const facts = { host: 'h', port: 2, logFormat: FORMAT_MAX, settings: '' };
+  let clock: ManualClock;
+  let driver: Driver;
+
+  beforeEach(() => void (clock = Object.assign(new ManualClock(), { now: 2000 })));
+
+  function start(options: Partial<DriverOptions> = {}): void {
+    overrides = { clock, delaysBatches: false, ...options };
+    driver = open(undefined, undefined, { ...peers, connected: () => true }, [other], true);
+    driver.connectPeers();
+    driver.start();
+    onTestFinished(() => settle().then(() => driver.stop()));
+  }
+
+  /** Completes all work that needs no other node. */
+  async function settle(): Promise<void> {
+    do {
+      for (const write of log.writes.splice(0)) write.resolve();
+      await setImmediate();
+      clock.turn();
+    } while (log.writes.length > 0);
+  }
+
+  async function elect(): Promise<void> {
+    await settle();
+    driver.onMessage(other, { type: 'timeoutNow', term });
+    await settle();
+    driver.onMessage(other, { type: 'voteReply', term: asTerm(driver.term), granted: true });
+    await settle();
+  }
+
+  async function commitAll(): Promise<void> {
+    await settle();
+    for (let match = asIndex(0); match < driver.status().lastIndex; await settle()) {
+      match = asIndex(driver.status().lastIndex);
+      driver.onMessage(other, {
+        type: 'appendReply',
+        term: asTerm(driver.term),
+        result: { ok: true, match },
+      });
+    }
+  }
+
+  async function lead(options: Partial<DriverOptions> = {}): Promise<void> {
+    start(options);
+    driver.onPeerFacts(other, facts);
+    await elect();
+    await commitAll();
+  }
+
+  /** Returns the replies, which arrive later. */
+  async function write(line: string, client = new RecordingClient()): Promise<string[]> {
+    driver.submit('log', requestOf(line, client));
+    await settle();
+    return client.replies;
+  }
+
+  function clientDeniedBy(index: number): RecordingClient {
+    const client = new RecordingClient();
+    const permitted = (request: Request) =>
+      store.appliedIndex < index ? request : rejectedWith('NOPERM', request);
+    Object.assign(client.identity, { permitted });
+    return client;
+  }
+
+  test('a new leader proposes no write before it has applied an ACL change of an earlier term', async () => {
+    const encoder = new BatchEncoder();
+    encoder.addCommand(['ACL', 'SETUSER', 'app', '-set']);
+    const entries = [{ index: asIndex(3), term, type: EntryType.batch, payload: encoder.finish(1000) }];
+    start();
+    driver.onMessage(other, {
+      type: 'append',
+      term,
+      prevIndex: asIndex(2),
+      prevTerm: term,
+      entries,
+      commit: asIndex(2),
+    });
+    await elect();
+    const replies = await write('SET a 2', clientDeniedBy(3));
+    await commitAll();
+    expect(replies).toEqual(['-NOPERM']);
+  });
+
+  test('a write waits for an ACL change in flight', async () => {
+    await lead();
+    await write('ACL SETUSER app -set');
+    const replies = await write('SET a 2', clientDeniedBy(driver.lastProposedIndex));
+    await commitAll();
+    expect(replies).toEqual(['-NOPERM']);
+  });
+
+  test('the initial writes run once', async () => {
+    log.entries.pop();
+    await lead({ initialCalls: [requestOf('INCR n')] });
+    const replies = [await write('INCR n'), await write('INCR n')];
+    await commitAll();
+    expect(replies).toEqual([[':2'], [':3']]);
+  });
+
+  test('the initial writes run as soon as all members have confirmed the newest format', async () => {
+    log.entries.pop();
+    start({ initialCalls: [requestOf('INCR n')] });
+    await elect();
+    const replies = await write('INCR n');
+    await commitAll();
+    driver.onPeerFacts(other, facts);
+    await commitAll();
+    expect([replies, store.format]).toEqual([[':2'], FORMAT_MAX]);
+  });
+
+  test('a pop does not overtake a client that blocks in an entry in flight', async () => {
+    await lead();
+    await write('SET a 2');
+    await commitAll();
+    const worker = new RecordingClient();
+    const pop = worker.blocking('BLPOP jobs 0', driver.blocked, (retry) => driver.submit('log', retry));
+    driver.submit('log', { ...pop, waits: { ...pop.waits, inEntry: [] } });
+    await write('SET a 3');
+    const replies = [await write('RPUSH jobs first'), await write('LPOP jobs')];
+    await commitAll();
+    expect([worker.replies, ...replies]).toEqual([['*2', 'jobs', 'first'], [':1'], ['nil']]);
+  });
+
+  test('a leader proposes nothing after a stall until it has drained its sockets', async () => {
+    const sockets = new ManualClock();
+    const interruptions = new Interruptions({
+      clock: sockets,
+      cpuMs: () => sockets.now,
+      acceptedConnections: () => 0,
+      isOnlyNode: () => false,
+    });
+    interruptions.start();
+    await lead({ interruptions });
+    sockets.pass(DELAY_MS);
+    const replies = await write('SET a 2');
+    await commitAll();
+    expect(replies).toEqual([]);
+    sockets.turn();
+    await commitAll();
+    expect(replies).toEqual(['OK']);
+  });
 });

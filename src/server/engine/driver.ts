@@ -206,16 +206,19 @@ export class Driver implements Engine {
       versionRises: () => this.versionRises,
       disk: this.diskSpace,
       interruptions: options.interruptions,
+      delaysBatches: options.delaysBatches,
       proposer: {
         time: () => this.#memberHealth.time(),
         isLeading: () => this.leading && !this.isStuck,
         asksForReads: () => this.leading && !this.onlyVoter,
         entryFormat: () => this.#version.entryFormat,
         initialCalls: () =>
-          this.lacksInitialCalls && this.leading && this.#knowsUsers ? options.initialCalls : undefined,
-        // While the disk is full, batched requests are not held back: the core rejects them.
-        isDiskBusy: () =>
-          (this.#diskBusy || !this.#knowsUsers || this.#awaitsFormat) && !this.diskSpace.outage,
+          this.lacksInitialCalls && this.leading && this.#hasAppliedEarlierTerms
+            ? options.initialCalls
+            : undefined,
+        hasAppliedEarlierTerms: () => this.#hasAppliedEarlierTerms,
+        awaitsFormat: () => this.#awaitsFormat,
+        isDiskBusy: () => this.#diskBusy,
         isDiskFull: () => this.diskSpace.outage,
         propose: (batch, payload, freesSpace) => {
           if (this.isStuck) this.#requests.rejected(batch, 'notLeader');
@@ -478,6 +481,7 @@ export class Driver implements Engine {
   onPeerFacts(peer: NodeId, facts: PeerFacts): void {
     this.members.onFacts(peer, facts);
     this.#version.onPeerFormat(facts.logFormat);
+    if (this.lacksInitialCalls) this.#options.clock.soon(() => this.#requests.flush());
   }
 
   // --- See `Engine` ----------------------------------------------------------------------------------------
@@ -488,7 +492,8 @@ export class Driver implements Engine {
 
   get versionRises(): boolean {
     return (
-      this.#version.rises || (this.store.format < FORMAT_OF.budgets && !(this.caughtUp && this.#knowsUsers))
+      this.#version.rises ||
+      (this.store.format < FORMAT_OF.budgets && !(this.caughtUp && this.#hasAppliedEarlierTerms))
     );
   }
 
@@ -518,8 +523,7 @@ export class Driver implements Engine {
     return this.#node.role.name === 'leader' && !this.#stopped;
   }
 
-  /** Whether this leader has applied all entries of earlier terms, including ACL changes. */
-  get #knowsUsers(): boolean {
+  get #hasAppliedEarlierTerms(): boolean {
     const { role, appliedIndex } = this.#node;
     if (role.name !== 'leader') return true;
     // Entries before a pending skip record (see `rescue/skip-records.ts`) may not have been applied yet.

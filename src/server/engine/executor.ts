@@ -57,7 +57,7 @@ export class Executor {
       const { client, database = 0 } = request;
       const observer = request.kind === 'transaction' ? this.#observer(client) : undefined;
       // A user can delete itself.
-      const caller = batch.isBarrier ? callerOf(request) : null;
+      const caller = batch.changesUsersOrSlots ? callerOf(request) : null;
       const isRepeated = applyWrite(store, request, client.reply, database, batch.format, observer);
       if (observer !== undefined) audited.transactionRan(request);
       if (!audited.isEmpty) audited.requestRan(request, caller ?? callerOf(request), batch.index);

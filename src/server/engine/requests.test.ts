@@ -70,6 +70,7 @@ beforeEach(() => {
     time: () => wall,
     isLeading: () => leading,
     asksForReads: () => hasPeers,
+    hasAppliedEarlierTerms: () => true,
     isDiskBusy: () => diskBusy,
     isDiskFull: () => false,
     propose: (id: number, payload: Uint8Array) => {

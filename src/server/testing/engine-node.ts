@@ -46,6 +46,7 @@ export class EngineNode {
         time: () => 1_000_000 + clock.now,
         isLeading: () => this.isLeading,
         asksForReads: () => this.hasPeers,
+        hasAppliedEarlierTerms: () => true,
         isDiskBusy: () => this.isDiskBusy,
         isDiskFull: () => this.rejection === 'diskFull',
         entryFormat: () => FORMAT_MAX,

@@ -8,7 +8,7 @@ import { StateMachine } from '../../store/state-machine.ts';
 import { Activity } from '../activity/activity.ts';
 import type { Alarm } from '../status.ts';
 import { Admission } from '../engine/admission.ts';
-import { isBarrier, WriteBatch } from '../engine/batching/batch.ts';
+import { changesUsersOrSlots, WriteBatch } from '../engine/batching/batch.ts';
 import type { Freshness } from '../engine/apply-lag.ts';
 import { BlockedClients } from '../engine/blocking/blocked-clients.ts';
 import { Executor } from '../engine/executor.ts';
@@ -279,7 +279,7 @@ export class FakeEngine implements Engine {
     const { requests } = pending;
     while (requests.length > 0) {
       const batch = new WriteBatch();
-      for (const request of requests.splice(0, requests.findIndex(isBarrier) + 1 || Infinity))
+      for (const request of requests.splice(0, requests.findIndex(changesUsersOrSlots) + 1 || Infinity))
         batch.add(request);
       this.#admission.onPropose(batch, null, true);
       [batch.index, batch.time, batch.format] = [++this.lastProposedIndex, this.now(), FORMAT_MAX];

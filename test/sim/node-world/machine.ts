@@ -210,6 +210,7 @@ export class Machine implements Subject, Process {
         clock,
         logger: quiet,
         databases: 3,
+        delaysBatches: world.options.delaysBatches ?? true,
         heartbeatMs: world.options.heartbeatMs,
         snapshotEntries: world.options.snapshotEntries,
         snapshotBytes: world.options.snapshotBytes,

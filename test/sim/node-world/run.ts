@@ -46,7 +46,8 @@ export async function runNodes({
   const random = Random.of(seed, 'retries');
   const retrying = { clients: random.pick([0, 0, 1, 3]), keysKept: random.pick([1, 4, 16]) };
   const hasRetries = !options.wild && retrying.clients > 0;
-  const world = new NodeWorld({ ...options, sharesModules, ...(hasRetries && { retrying }) });
+  const delaysBatches = Random.of(seed, 'delays').chance(0.5);
+  const world = new NodeWorld({ ...options, sharesModules, delaysBatches, ...(hasRetries && { retrying }) });
   let failure: Failure | null = null;
   // In a real node, an unhandled rejection would terminate the process.
   const unhandled = (error: unknown): void => {

@@ -95,6 +95,8 @@ export interface NodeWorldOptions {
   readonly isLight?: boolean;
   /** Whether all processes use one copy of the modules: see `copies.ts`. Default: `isLight`. */
   readonly sharesModules?: boolean;
+  /** See `DriverOptions.delaysBatches`. Default: true. */
+  readonly delaysBatches?: boolean;
   readonly watch: ((record: TraceRecord) => void) | null;
 }
 

@@ -76,11 +76,10 @@ export class WriteBatch extends Batch {
   round: 'none' | 'begun' | 'confirmed' = 'none';
   /** Null if no client blocks inside the entry. */
   waits: EntryWaits | null = null;
-  /**
-   * The batch accepts no more requests, and nothing else is proposed until it is applied. Either its last
-   * request changes a user or the shard, so that later requests run by other rules, or a heavy slice follows.
-   */
-  isBarrier = false;
+  /** Whether the last request changes a user or the shard, so that later requests run by other rules. */
+  changesUsersOrSlots = false;
+  /** Whether a heavy slice follows, before which the clients of this batch should get their replies. */
+  endsSlice = false;
   /** The size of the largest request. */
   largestBytes = 0;
   /** How many of the requests linger: see `lingering.ts`. */
@@ -91,10 +90,22 @@ export class WriteBatch extends Batch {
   lockChanges: LockChanges | null = null;
   /** Null if no request may be slow. */
   slice: Slice | null = null;
+
+  /** Whether the batch accepts no more requests. */
+  get isSealed(): boolean {
+    return this.changesUsersOrSlots || this.endsSlice;
+  }
 }
 
-/** See {@link WriteBatch.isBarrier}. */
-export function isBarrier(request: Request): boolean {
+/** A view of the lists of `write-batcher.ts`. */
+export interface UnappliedBatches {
+  readonly retries: readonly Request[];
+  readonly queued: readonly WriteBatch[];
+  readonly proposing: ReadonlyMap<number, WriteBatch>;
+  readonly inFlight: readonly WriteBatch[];
+}
+
+export function changesUsersOrSlots(request: Request): boolean {
   if (request.kind !== 'command') return false;
   return request.command.anywhere === true ? USER_COMMANDS.has(request.command) : changesShard(request);
 }

@@ -17,7 +17,11 @@ export interface Proposer {
   isLeading(): boolean;
   /** Whether this node is the leader, and needs other nodes for a ReadIndex round. */
   asksForReads(): boolean;
-  /** Whether a write to this node's log is in progress. The next batch stays open until it ends. */
+  /** Whether this leader has applied all entries of earlier terms. */
+  hasAppliedEarlierTerms(): boolean;
+  /** Whether the initial writes wait for the members to confirm the newest format. */
+  awaitsFormat?(): boolean;
+  /** Whether a write to this node's log is in progress. */
   isDiskBusy(): boolean;
   /** Whether an entry that is proposed now would wait for disk space, possibly for hours. */
   isDiskFull(): boolean;
@@ -25,7 +29,7 @@ export interface Proposer {
   entryFormat(): number;
   /** The writes that the next entry begins with, if it is the first batch of the log. */
   initialCalls?(): readonly Call[] | undefined;
-  /** The driver calls `Requests.proposed` or `Requests.rejected` within this call. */
+  /** The driver responds with `Requests.proposed` or `Requests.rejected`, usually within this call. */
   propose(id: number, payload: Uint8Array, freesSpace: boolean): void;
   /** The driver responds with `Requests.readsReady` or `Requests.readsFailed`. */
   read(id: number): void;
@@ -40,6 +44,8 @@ export interface QueueOptions {
   readonly interruptions?: Interruptions | undefined;
   /** The number of databases to set while this node is the leader. */
   readonly databases?: number | undefined;
+  /** False turns off the waits of `delays.ts`. */
+  readonly delaysBatches?: boolean | undefined;
 }
 
 export interface QueueContext extends QueueOptions {

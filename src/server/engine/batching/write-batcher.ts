@@ -15,16 +15,21 @@ import type { Entry, Rejection } from '../../../raft/types.ts';
 import { takeScriptUses } from '../../../store/commands/scripts.ts';
 import { BatchEncoder } from '../../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../../store/entry-format.ts';
-import { coalesced } from '../../clock.ts';
 import { type Backlog, needsSlice } from '../slices/backlog.ts';
-import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from './batch.ts';
-import { Cohort } from './cohort.ts';
+import {
+  Batch,
+  BATCH_BYTES_MAX,
+  changesUsersOrSlots,
+  PendingBatches,
+  type UnappliedBatches,
+  WriteBatch,
+} from './batch.ts';
+import { Delays } from './delays.ts';
 import { EntryWaits } from '../blocking/entry-waits.ts';
 import { LeaseClock } from '../lease-clock.ts';
-import { Lingering } from './lingering.ts';
+import { holdOf } from './holds.ts';
 import type { QueueContext } from './queue-context.ts';
 import {
-  type Client,
   type CommandRequest,
   dropIfCancelled,
   inOneDatabase,
@@ -40,14 +45,10 @@ import { allowanceOf, encodeUpkeep, expiredKeys, isExpiry, removalOf } from './u
 import { WriteSlices } from '../slices/write-slices.ts';
 import { emptyPollsOf } from '../blocking/idle-batches.ts';
 
-/** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
-const IN_FLIGHT_MS = 2;
-
 export class WriteBatcher {
   readonly leaseClock: LeaseClock;
   readonly #context: QueueContext;
-  readonly #cohort: Cohort;
-  readonly #lingering: Lingering;
+  readonly #delays: Delays | null;
   readonly #slices: WriteSlices;
   readonly #encoder = new BatchEncoder();
   /** Batches that are not proposed yet. The last one accepts new requests. */
@@ -57,24 +58,23 @@ export class WriteBatcher {
   readonly #proposing = new PendingBatches<WriteBatch>();
   /** Batches that have left the queue and are not complete. The first waits for its commit or its round. */
   readonly #inFlight: WriteBatch[] = [];
-  /**
-   * Schedules a flush by timer. On a slow network, nothing else may trigger one until the entry in flight is
-   * committed.
-   */
-  readonly #flushLater: () => void;
+  readonly #unapplied: UnappliedBatches = {
+    retries: this.#retries,
+    queued: this.#queued,
+    proposing: this.#proposing,
+    inFlight: this.#inFlight,
+  };
   #lastProposedIndex = 0;
-  #proposedAt = 0;
   #isDiskFull = false;
   /** Whether the next batch is proposed even if it has no requests. */
   #isEntryDue = false;
-  /** The client of the last applied batch, if that had one request and nothing else was waiting. */
-  #onlyClient: Client | null = null;
-  #isFlushImminent = false;
 
   constructor(context: QueueContext) {
     this.#context = context;
-    this.#cohort = new Cohort(context.clock);
-    this.#lingering = new Lingering(context.store, context.clock, context.flush);
+    const hasOtherWork = (): boolean =>
+      this.#isEntryDue || this.backlog.size > 0 || context.admission.slotWaits.has('log');
+    this.#delays =
+      context.delaysBatches === false ? null : new Delays(context, this.#unapplied, hasOtherWork);
     this.#slices = new WriteSlices(context, (request, bytes) => this.#enqueue(request, bytes), [
       this.#queued,
       this.#inFlight,
@@ -85,7 +85,6 @@ export class WriteBatcher {
       () => this.advanceTime(),
       () => context.admission.isShardStale,
     );
-    this.#flushLater = coalesced(context.clock, context.flush, IN_FLIGHT_MS);
   }
 
   get backlog(): Backlog {
@@ -116,42 +115,23 @@ export class WriteBatcher {
 
   #enqueue(request: Request, bytes: number): WriteBatch {
     let batch = this.#queued.at(-1);
-    if (batch === undefined || batch.isBarrier || batch.bytes + bytes > BATCH_BYTES_MAX)
+    if (batch === undefined || batch.isSealed || batch.bytes + bytes > BATCH_BYTES_MAX)
       this.#queued.push((batch = new WriteBatch()));
     batch.add(request, bytes);
     if (bytes > batch.largestBytes) batch.largestBytes = bytes;
-    batch.isBarrier = isBarrier(request);
-    if (this.#lingering.add(request)) batch.lingering++;
+    batch.changesUsersOrSlots = changesUsersOrSlots(request);
+    if (this.#delays?.lingering.add(request) === true) batch.lingering++;
     return batch;
   }
 
-  /**
-   * Call after a request was added. If the previous entry had only one request, of the same client, no other
-   * is likely to arrive in this turn of the event loop, and the batch does not wait for its end.
-   */
-  scheduleFlushFor({ client }: Request): void {
-    const { clock, scheduleFlush } = this.#context;
-    if (this.#isLingering() || this.#isFlushImminent) return;
-    // Only after a read: on a single node, a long pipeline could otherwise keep the event loop from turning.
-    this.#isFlushImminent = client === this.#onlyClient && clock.afterRead?.(this.#flushNow) === true;
-    if (!this.#isFlushImminent) scheduleFlush();
-  }
-
-  readonly #flushNow = (): void => {
-    this.#isFlushImminent = false;
-    this.#context.flush();
-  };
-
-  /** Whether nothing but lingering requests needs an entry, so that a flush would do nothing. */
-  #isLingering(): boolean {
-    if (!this.#lingering.isWaiting || this.#isEntryDue || this.#queuedRequests() > 0) return false;
-    return this.backlog.size === 0 && !this.#context.admission.slotWaits.has('log');
+  /** Call after a request was added. */
+  scheduleFlushFor(request: Request): void {
+    if (this.#delays === null) this.#context.scheduleFlush();
+    else this.#delays.scheduleFlushFor(request);
   }
 
   expediteRenewals(): void {
-    const { isWaiting } = this.#lingering;
-    this.#lingering.expediteRenewals();
-    if (isWaiting) this.#context.scheduleFlush();
+    this.#delays?.expediteRenewals();
   }
 
   addRetry(request: CommandRequest): void {
@@ -172,7 +152,7 @@ export class WriteBatcher {
 
   #ensureBatch(): void {
     if (this.#queued.length === 0) this.#queued.push(new WriteBatch());
-    else if (!this.#lingering.isWaiting) return;
+    else if (this.#delays?.lingering.isWaiting !== true) return;
     this.#context.scheduleFlush();
   }
 
@@ -185,7 +165,7 @@ export class WriteBatcher {
     return store.hasDue(now) || admission.eviction.due;
   }
 
-  /** Proposes queued batches, until one should wait for more requests. */
+  /** Proposes queued batches, until one has to wait. */
   flush(): void {
     const { store, proposer, blocked, admission } = this.#context;
     this.#slices.refill();
@@ -193,7 +173,7 @@ export class WriteBatcher {
       if (proposer.isLeading() && this.#shouldWait()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
-      if (batch.lingering > 0) this.#lingering.end();
+      if (batch.lingering > 0) this.#delays?.lingering.end();
       if (blocked.size > 0 && store.format >= FORMAT_OF.waitsInEntries) this.#addBlockedClients(batch);
       const limit = admission.slotWaits.has('log') ? this.#slices.limitFor(batch) : null;
       // Waiting requests that did not fit get the next batch to themselves.
@@ -215,8 +195,7 @@ export class WriteBatcher {
     const { store, proposer, activity, readRound } = this.#context;
     const firstWrite = batch.requests.find(isWrite);
     if (firstWrite === undefined || !isBlocking(firstWrite)) return false;
-    if (this.#isEntryDue || batch.isBarrier || this.#proposing.size > 0 || !proposer.isLeading())
-      return false;
+    if (this.#isEntryDue || batch.isSealed || this.#proposing.size > 0 || !proposer.isLeading()) return false;
     const now = this.#context.now();
     // The applied data say nothing if an entry in flight may add an element.
     const mayWrite = (earlier: WriteBatch): boolean =>
@@ -254,36 +233,11 @@ export class WriteBatcher {
     return all;
   }
 
-  /** Whether the next batch should wait for more requests: see `cohort.ts`. */
+  /** The holds may look at each request of the batch, so they come after the cheap delays. */
   #shouldWait(): boolean {
-    const { proposer, clock, interruptions, flush, scheduleFlush } = this.#context;
-    if (proposer.isDiskBusy() || this.#isLingering()) return true;
-    if (interruptions?.mayHaveOldWrites() === true && interruptions.defers(flush)) return true;
-    // The initial writes must not be proposed twice.
-    if (proposer.initialCalls?.() !== undefined && this.#proposing.size + this.#inFlight.length > 0)
-      return true;
-    if (!proposer.isDiskFull() && this.#inFlight.some((batch) => batch.isBarrier)) return true;
-    const now = clock.monotonic();
-    const canGrow = this.#queued[0]?.isBarrier !== true;
-    if (canGrow && this.#inFlight.length > 0 && now - this.#proposedAt < IN_FLIGHT_MS) {
-      this.#flushLater();
-      return true;
-    }
-    const next = this.#queued[0]?.requests ?? [];
-    if (!proposer.isDiskFull() && this.#inFlight.some(({ waits }) => waits?.areFedBy(next))) return true;
-    const count = this.#queuedRequests();
-    // A batch without requests is there only to advance the log's time, for reads that wait for a key to
-    // expire.
-    if (count === 0 || !canGrow || !this.#cohort.isAwaited(count, now)) return false;
-    scheduleFlush();
-    return true;
-  }
-
-  /** Does not count lingering requests. */
-  #queuedRequests(): number {
-    let count = this.#retries.length;
-    for (const { requests, lingering } of this.#queued) count += requests.length - lingering;
-    return count;
+    if (this.#delays?.waitsForEvent() === true) return true;
+    if (holdOf(this.#context, this.#unapplied) !== null) return true;
+    return this.#delays?.pollsForMore() === true;
   }
 
   /** Returns as many retries as fit into a batch, followed by the first queued batch if that fits too. */
@@ -305,7 +259,8 @@ export class WriteBatcher {
     this.#queued.shift();
     for (const request of first.requests) batch.requests.push(request);
     batch.bytes += first.bytes;
-    batch.isBarrier = first.isBarrier;
+    batch.changesUsersOrSlots = first.changesUsersOrSlots;
+    batch.endsSlice = first.endsSlice;
     batch.largestBytes = first.largestBytes;
     batch.lingering = first.lingering;
     batch.slice = first.slice;
@@ -400,7 +355,8 @@ export class WriteBatcher {
     this.#isDiskFull = false;
     batch.index = this.#lastProposedIndex = index;
     batch.term = term;
-    batch.sentAt = this.#proposedAt = this.#context.clock.monotonic();
+    batch.sentAt = this.#context.clock.monotonic();
+    this.#delays?.onProposed(batch);
     this.#inFlight.push(batch);
     return batch.slice?.steps ?? 0;
   }
@@ -459,10 +415,7 @@ export class WriteBatcher {
     executor.runEntry(batch);
     this.#endSlice(batch);
     this.#completeUnlogged();
-    const replied = batch.requests.length - batch.lingering - (batch.waits?.unserved ?? 0);
-    const expected = replied + this.#queuedRequests();
-    this.#cohort.expect(expected);
-    this.#onlyClient = expected === 1 && replied === 1 ? (batch.requests[0]?.client ?? null) : null;
+    this.#delays?.onApplied(batch);
     if (this.#queued.length > 0 || this.#retries.length > 0) scheduleFlush();
     else if (proposer.isLeading()) this.leaseClock.check();
     // Keys that have expired since the entry was proposed wait for the timer, and share an entry.
@@ -474,7 +427,7 @@ export class WriteBatcher {
   leadershipLost(): void {
     const { executor, admission } = this.#context;
     this.leaseClock.leadershipLost();
-    this.#lingering.end();
+    this.#delays?.lingering.end();
     for (const batch of this.#inFlight.splice(0)) {
       if (batch.rejection === null) executor.abandon(batch);
       else executor.reject(batch, batch.rejection);

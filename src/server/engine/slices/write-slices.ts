@@ -143,7 +143,7 @@ export class WriteSlices implements SliceIntake, SliceTimer {
     if (dropIfCancelled(request)) return this.#context.admission.release(sizeOf(request));
     // Requests that have waited through the last slice get their replies before the next one starts.
     const open = this.#unapplied[0].at(-1);
-    if (pool === 'heavy' && this.#shares.heavy === 0 && open !== undefined) open.isBarrier = true;
+    if (pool === 'heavy' && this.#shares.heavy === 0 && open !== undefined) open.endsSlice = true;
     const batch = this.#enqueue(request, sizeOf(request));
     if (pool !== null) this.#count(batch, pool);
   }

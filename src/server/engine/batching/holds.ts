@@ -1,0 +1,39 @@
+/**
+ * The reasons for which the leader must not propose its next batch yet. Each protects a guarantee, so none
+ * may be tuned or given a timeout. The waits that only save work are in `delays.ts`.
+ */
+import type { UnappliedBatches } from './batch.ts';
+import type { QueueContext } from './queue-context.ts';
+
+export type Hold =
+  /** After a stall, the sockets may have writes that are older than those of the batch. */
+  | 'unreadWrites'
+  /** The initial writes of a cluster are proposed, and must not run twice. */
+  | 'initialWrites'
+  /** Writes are checked against the applied users and slots, which an earlier leader may have changed. */
+  | 'earlierTerms'
+  /** The initial writes may need the newest format, which the members have yet to confirm. */
+  | 'formatUnconfirmed'
+  /** An entry in flight changes the users or slots that writes are checked against. */
+  | 'usersOrSlotsChange'
+  /** The batch has data for clients that block in an entry in flight, and a later pop could take it first. */
+  | 'blockedClientsFirst';
+
+/** Returns null if the next batch may be proposed. The event that ends a hold flushes the batches. */
+export function holdOf(
+  { proposer, interruptions, flush }: QueueContext,
+  { queued, proposing, inFlight }: UnappliedBatches,
+): Hold | null {
+  if (interruptions?.mayHaveOldWrites() === true && interruptions.defers(flush)) return 'unreadWrites';
+  if (proposer.initialCalls?.() !== undefined && proposing.size + inFlight.length > 0) return 'initialWrites';
+  // Raft rejects the batch, and its clients must not wait for entries that may take hours.
+  if (proposer.isDiskFull()) return null;
+  if (!proposer.hasAppliedEarlierTerms()) return 'earlierTerms';
+  if (proposer.awaitsFormat?.() === true) return 'formatUnconfirmed';
+  const next = queued[0];
+  for (const { changesUsersOrSlots, waits } of inFlight) {
+    if (changesUsersOrSlots) return 'usersOrSlotsChange';
+    if (next !== undefined && waits?.areFedBy(next.requests) === true) return 'blockedClientsFirst';
+  }
+  return null;
+}
