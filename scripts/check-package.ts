@@ -6,6 +6,7 @@
  * per step, and exits with the output of the first step that fails.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
   copyFileSync,
@@ -22,6 +23,8 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NODE_MIN } from '../src/common/runtime.ts';
+import { InstalledCluster } from '../test/support/nodes/installed.ts';
+import { send } from '../test/support/resp-client.ts';
 
 const ROOT = join(import.meta.dirname, '..');
 const TOOLS = join(ROOT, 'node_modules/.bin');
@@ -278,6 +281,21 @@ async function serve(runtime: string, cwd: string): Promise<string> {
   }
 }
 
+/** A node reads its TLS sockets through internals of Node, which may differ between versions. */
+async function serveWithTls(runtime: string): Promise<string> {
+  const cluster = new InstalledCluster([], join(PACKED, 'node_modules/kvorum/dist/cli/main.js'));
+  cluster.runtime = runtime;
+  await cluster.bootstrap();
+  try {
+    const value = randomBytes(1e6).toString('hex');
+    const [, read] = await send(await cluster.follower(), ['SET', 'key', value], ['GET', 'key']);
+    if (read !== value) throw new Error('a follower did not return a long value unchanged');
+    return run(runtime, ['--version']).trim();
+  } finally {
+    await cluster.stop();
+  }
+}
+
 async function ready(httpPort: number, node: ChildProcess): Promise<void> {
   const deadline = performance.now() + START_MS_MAX;
   while (performance.now() < deadline && node.exitCode === null) {
@@ -316,6 +334,7 @@ try {
       await step(`${where}: the program runs`, () => runProgram(node, [], cwd));
       await step(`${where}: a node serves`, () => serve(node, cwd));
     }
+  for (const node of [OLDEST, NEWEST]) await step('a cluster with TLS serves', () => serveWithTls(node));
   await step('an older Node and a browser bundle fail with a clear message', checkUnsupportedRuntimes);
   await step('esbuild bundles it as CommonJS', () => runBundled('main.cjs', []));
   await step('esbuild bundles it as a minified ES module', () =>

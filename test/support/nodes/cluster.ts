@@ -54,6 +54,8 @@ export class Cluster {
   readonly crashed: Set<NodeProcess> = new Set();
   /** The CAs of the nodes that have `--tls-cert`. */
   ca = '';
+  /** The Node.js program that runs the nodes. */
+  runtime: string = process.execPath;
 
   readonly #args: readonly string[];
   readonly #keepLogs: (() => void)[] = [];
@@ -170,7 +172,7 @@ export class Cluster {
       ...node.entry,
       ...this.#args,
     ];
-    const child = (node.process = startLogged(process.execPath, args, node.logFile, node.env));
+    const child = (node.process = startLogged(this.runtime, args, node.logFile, node.env));
     return child.once('exit', () => {
       if (node.process === child) this.crashed.add(node);
     });
