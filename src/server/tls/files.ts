@@ -29,6 +29,13 @@ export async function readTlsFile(flag: string, path: string): Promise<TlsFile> 
   );
 }
 
+/** Returns a text that changes when one of the files is written, replaced or removed. Never rejects. */
+export async function versionOfFiles(paths: readonly string[]): Promise<string> {
+  const versionOf = (path: string): Promise<string> =>
+    stat(path).then(({ ino, size, mtimeMs, ctimeMs }) => `${ino} ${size} ${mtimeMs} ${ctimeMs}`, String);
+  return (await Promise.all(paths.map(versionOf))).join();
+}
+
 /** Returns a file's certificates in order. Throws for a corrupt one, which OpenSSL would silently skip. */
 export function certificatesIn(file: TlsFile): [X509Certificate, ...X509Certificate[]] {
   const [first, ...others] = blocksIn(file, 'CERTIFICATE', 'x509').map((block, at) => {

@@ -11,7 +11,7 @@
  * | access control for HTTP routes | `../http/gate.ts` |
  * | dialling and authenticating other nodes | `dial.ts`, `certificate.ts` of `src/transport` |
  *
- * The files are polled and compared by content. That works however they are replaced: in place, by a rename,
+ * The files are polled. That works however they are replaced: in place, by a rename,
  * or by swapping a symbolic link to a parent directory, which a file watcher would miss.
  */
 import type { Socket } from 'node:net';
@@ -27,7 +27,7 @@ import { hostOf } from '../addresses.ts';
 import { ConfigError } from '../config-values.ts';
 import { messageOf } from '../../backup/errors.ts';
 import { type Credentials, credentialsIn, type TlsFiles } from './credentials.ts';
-import { readTlsFile } from './files.ts';
+import { readTlsFile, versionOfFiles } from './files.ts';
 
 /** Interval at which the files are polled. */
 const POLL_INTERVAL_MS = 1000;
@@ -43,6 +43,7 @@ export class NodeTls {
   /** Logs rejected connections, rate-limited. */
   readonly denialLogger: DenialLogger = new DenialLogger(systemClock);
   readonly #read: () => Promise<TlsFiles>;
+  readonly #paths: readonly string[];
   readonly #logger: Logger;
   /** The host that clients are redirected to. */
   readonly #clientHost: string;
@@ -50,6 +51,9 @@ export class NodeTls {
   #credentials: Credentials;
   /** The files as of the last poll, or why they could not be read. */
   #seen: TlsFiles | string;
+  #seenVersion = '';
+  /** The version of the files that are in use. They are not read again until it changes. */
+  #loadedVersion: string | null = null;
   #problem: string | null = null;
   #timer: NodeJS.Timeout | null = null;
 
@@ -58,6 +62,7 @@ export class NodeTls {
     this.namesUsers = config.tlsCertUsers;
     this.#clientHost = config.announce?.host ?? config.host;
     this.#read = read;
+    this.#paths = [config.tlsCert, config.tlsKey, config.tlsCa].filter((path) => path !== null);
     this.#logger = logger;
     this.#credentials = first;
     this.#seen = first.files;
@@ -117,12 +122,18 @@ export class NodeTls {
    * may become valid later. Never rejects.
    */
   async poll(host: string): Promise<void> {
-    const before = this.#seen;
+    const version = await versionOfFiles(this.#paths);
+    if (version === this.#loadedVersion) return;
+    const [before, versionBefore] = [this.#seen, this.#seenVersion];
+    this.#seenVersion = version;
+    this.#loadedVersion = null;
     const seen = (this.#seen = await this.#read().catch(messageOf));
     if (!isDeepStrictEqual(seen, before)) return;
     if (typeof seen === 'string') this.#problem = seen;
     else if (isDeepStrictEqual(seen, this.#credentials.files)) this.#problem = null;
     else this.#problem = await this.#reload(seen, host).catch(messageOf);
+    // Timestamps are coarse, so a file can still change in the moment when it gets a version.
+    if (this.#problem === null && version === versionBefore) this.#loadedVersion = version;
   }
 
   /**
