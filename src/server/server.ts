@@ -119,6 +119,12 @@ const LINK_HEARTBEAT_MS = 500;
 const REDIRECT_MS = 200;
 
 /**
+ * A stopping node keeps its clients until this long after a load balancer last found it to be the leader. One
+ * that checks every second knows the successor by then, so the clients reconnect to it without a wait.
+ */
+const LEADER_CHECKS_MS = 2500;
+
+/**
  * A final snapshot is aborted this long after the stop began. The supplied deployments kill after 20 s or
  * more.
  */
@@ -210,6 +216,7 @@ class Server {
   #transport: Transport | null = null;
   #wal: Wal | null = null;
   #notes: Notes | null = null;
+  #foundAsLeaderAt = -Infinity;
   #hadWatchers = false;
   #history: History | null = null;
   #driver: Driver | null = null;
@@ -396,7 +403,7 @@ class Server {
     const steps: readonly (() => unknown)[] = [
       () => this.#timers.forEach((cancel) => cancel()),
       () => clearInterval(this.#idleCollector),
-      async () => (await this.#driver?.transferLeadership()) === true && sleep(REDIRECT_MS),
+      () => this.#leaveLeadership(),
       () => this.#sentinel?.close(),
       () => this.#port?.close(),
       () => this.#stopRegistrar?.(),
@@ -423,6 +430,13 @@ class Server {
       }
     }
     if (failures.length > 0) throw failures[0];
+  }
+
+  /** Transfers leadership, and gives clients and load balancers time to find the successor. */
+  async #leaveLeadership(): Promise<void> {
+    if ((await this.#driver?.transferLeadership()) === true) await sleep(REDIRECT_MS);
+    const ms = this.#foundAsLeaderAt + LEADER_CHECKS_MS - systemClock.monotonic();
+    if (ms > 0 && this.#driver?.leading === false) await sleep(ms);
   }
 
   async #prepareRestart(deadline: number): Promise<void> {
@@ -565,6 +579,7 @@ class Server {
           transactions: transactionStatusOf(this.#shards.transactions, driver.slotWaits),
         }),
       }),
+      () => (this.#foundAsLeaderAt = systemClock.monotonic()),
     );
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {

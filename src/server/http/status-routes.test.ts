@@ -1,5 +1,5 @@
 import fastify from 'fastify';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { EMPTY_CONFIGURATION } from '../../raft/configuration.ts';
 import { asNodeId, type Configuration } from '../../raft/types.ts';
 import type { Alarm } from '../status.ts';
@@ -58,6 +58,20 @@ test('a node that has not caught up after its start is not ready', async () => {
     codes: [200, 200, 200],
     health: { status: 'ok', id: 'n1', role: 'leader', leader: 'n1', alarms: [] },
   });
+});
+
+test('the check for the leader tells a follower from a node that is not ready', async () => {
+  const [app, engine, onLeaderFound] = [fastify(), new FakeEngine(), vi.fn()];
+  addRoutes(app, () => running(engine), undefined, onLeaderFound);
+  const check = async (query = 'role=leader') => (await app.inject({ url: `/readyz?${query}` })).statusCode;
+  expect([await check(), await check('role=leader&shard=other'), await check('role=master')]).toEqual([
+    200, 503, 400,
+  ]);
+  engine.depose({ ...engine.leader!, id: asNodeId('n2') });
+  expect([await check(), await check('')]).toEqual([404, 200]);
+  engine.depose(null);
+  expect(await check()).toBe(503);
+  expect(onLeaderFound).toHaveBeenCalledOnce();
 });
 
 test('a node that falls behind or loads a snapshot is not ready', async () => {

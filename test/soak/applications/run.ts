@@ -76,7 +76,7 @@ export async function applications(deployment: string, shards: number, size: num
         );
       await using haproxy = await (main instanceof InstalledCluster
         ? main.startHaproxy()
-        : startHaproxy(main, HAPROXY_CONFIG.replace('/readyz', '$&?shard=main')));
+        : startHaproxy(main, HAPROXY_CONFIG.replaceAll(/\/readyz\??/g, '/readyz?shard=main&')));
       return await run(soak, plainRoute(haproxy), [haproxy], true);
     },
   };

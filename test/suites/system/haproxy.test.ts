@@ -1,15 +1,26 @@
 /** Standalone clients behind deploy/haproxy/haproxy.cfg, in which only the addresses are replaced. */
+import { randomUUID } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createConnection } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Redis } from 'ioredis';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/index.ts';
-import { isReady, type NodeProcess } from '../../support/nodes/cluster.ts';
-import { HAPROXY_CONFIG, startHaproxy } from '../../support/nodes/haproxy.ts';
+import { isReady, request, urlOf } from '../../support/nodes/cluster.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
+import { type Haproxy, HAPROXY_CONFIG, startHaproxy } from '../../support/nodes/haproxy.ts';
 import { hasTool } from '../../support/tools.ts';
-import { emptyCluster, folder, ioredisOf, RECONNECTING, suiteCluster } from '../../support/resources.ts';
-import { RespClient, send } from '../../support/resp-client.ts';
+import {
+  emptyCluster,
+  folder,
+  ioredisOf,
+  RECONNECTING,
+  suiteCluster,
+  suiteInstalled,
+} from '../../support/resources.ts';
+import { call, RespClient, send } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 import { AS_CA, AS_NODE, flagsFor, issue, saved } from './tls/certificates.ts';
 import { http, resp } from './tls/wire.ts';
@@ -43,7 +54,7 @@ test.runIf(hasHaproxy && hasTool('openssl'))(
     cluster.ca = ca.cert;
     await cluster.bootstrap(1);
     // The addition is that of docs/operations/load-balancers.md.
-    const config = HAPROXY_CONFIG.replace(
+    const config = HAPROXY_CONFIG.replaceAll(
       'default-server check',
       `$& check-ssl verify required ca-file ${files}/ca`,
     )
@@ -51,7 +62,7 @@ test.runIf(hasHaproxy && hasTool('openssl'))(
       .replace('option httpchk', 'option log-health-checks\n  $&');
     await using haproxy = await startHaproxy(cluster, config, 'node.test');
     const { port, httpPort, program } = haproxy;
-    await program.prints('Health check for server http/n1');
+    await program.prints('Health check for server leader/n1');
     expect(program.out + program.err).toMatch(/succeeded.*code: 200/);
     expect(await resp(port, trust, 'AUTH word', 'INCR a')).toBe('+OK\r\n:1');
     expect(await http(`https://127.0.0.1:${httpPort}/readyz`, trust)).toMatchObject({ status: 200 });
@@ -87,27 +98,52 @@ describe.runIf(hasHaproxy)('the shipped HAProxy configuration', () => {
     const { out, err } = await haproxy.program.ended;
     expect(out + err).toContain('hard-stop');
   });
+});
+
+describe.runIf(hasHaproxy)('the HAProxy configuration of kvorum init', () => {
+  const cluster = suiteInstalled();
+  const allReady = async (): Promise<void> => {
+    for (const node of cluster.nodes) await until('readiness', () => isReady(node));
+  };
+  beforeEach(allReady);
+
+  const portOf = async (client: Redis) => Number(/tcp_port:(\d+)/.exec(await client.info('server'))![1]);
+
+  async function expectAtLeader(clients: readonly Redis[]): Promise<void> {
+    expect(await Promise.all(clients.map(portOf))).toEqual(
+      Array(clients.length).fill((await cluster.leader()).port),
+    );
+  }
+
+  /** Returns clients that reconnect immediately. */
+  async function connectClients(haproxy: Haproxy): Promise<Redis[]> {
+    for (const { id } of await cluster.followers()) await haproxy.program.prints(`redis/${id} is stopping`);
+    const clients = Array.from({ length: 10 }, () =>
+      ioredisOf(haproxy, { ...RECONNECTING, retryStrategy: () => 0 }),
+    );
+    await expectAtLeader(clients);
+    return clients;
+  }
+
+  /** Each client increments a counter while `event` runs. A lost or repeated write fails the test. */
+  async function countDuring(clients: readonly Redis[], event: () => Promise<unknown>): Promise<void> {
+    const over = new AbortController();
+    const count = async (client: Redis): Promise<void> => {
+      const key = randomUUID();
+      for (let next = 1; !over.signal.aborted; next++, await sleep(Math.random() * 20))
+        expect(await client.incr(key)).toBe(next);
+    };
+    await Promise.all([...clients.map(count), event().finally(() => over.abort())]);
+  }
 
   test.each(['SIGKILL', 'SIGSTOP'] as const)(
-    'moves the clients of a leader that gets %s to other nodes, and no write is lost',
+    'moves the clients of a leader that gets %s to its successor, and no write is lost',
     async (signal) => {
-      for (const node of cluster.nodes) await until('readiness', () => isReady(node));
-      await using haproxy = await startHaproxy(cluster);
+      await using haproxy = await cluster.startHaproxy();
       const leader = await cluster.leader();
-      const isAt = async (client: Redis, { port }: NodeProcess): Promise<boolean> =>
-        (await client.info('server')).includes(`tcp_port:${port}\r`);
-      const clientAt = async (node: NodeProcess): Promise<Redis> => {
-        for (;;) {
-          const client = ioredisOf(haproxy, RECONNECTING);
-          if (await isAt(client, node)) return client;
-        }
-      };
-      const writers: Redis[] = [];
-      for (const node of cluster.nodes) writers.push(await clientAt(node));
-      const [subscriber, idle] = [await clientAt(leader), await clientAt(await cluster.follower())];
-      const idleId = await idle.client('ID');
+      const [subscriber, ...writers] = await connectClients(haproxy);
       const messages: string[] = [];
-      await subscriber.on('message', (_, message) => messages.push(message)).subscribe('news');
+      await subscriber!.on('message', (_, message) => messages.push(message)).subscribe('news');
 
       const acknowledged: string[] = [];
       const write = async (client: Redis, prefix: string): Promise<void> => {
@@ -117,15 +153,52 @@ describe.runIf(hasHaproxy)('the shipped HAProxy configuration', () => {
         }
       };
       await Promise.all(writers.map((client, at) => write(client, `${signal}:${at}`)));
-      await haproxy.program.prints(`redis/${leader.id} is DOWN`);
-      await until('a message', async () => (await idle.publish('news', 'hello')) >= 0 && messages.length > 0);
-      expect(await idle.client('ID')).toBe(idleId);
-      await using kv = await connect(`http://127.0.0.1:${haproxy.httpPort}`);
-      expect(await kv.execute(['EXISTS', ...acknowledged])).toBe(300);
+      await until(
+        'a message',
+        async () => (await writers[0]!.publish('news', 'hello')) >= 0 && messages.length > 0,
+      );
+      await using kv = await connect(urlOf(haproxy), loginOf(haproxy));
+      expect(await kv.execute(['EXISTS', ...acknowledged])).toBe(900);
 
       await cluster.restart(leader);
-      await haproxy.program.prints(`redis/${leader.id} is UP`);
-      expect(await (await clientAt(leader)).get(`${signal}:0:99`)).toBe('kept');
+      await expectAtLeader(writers);
     },
   );
+
+  test('leaves all clients at the leader after a rolling restart, and repeats no write', async () => {
+    await using haproxy = await cluster.startHaproxy();
+    const clients = await connectClients(haproxy);
+    await countDuring(clients, async () => {
+      for (const node of [await cluster.leader(), ...(await cluster.followers())]) {
+        await cluster.restart(node, 'SIGTERM');
+        await allReady();
+      }
+    });
+    await expectAtLeader(clients);
+  });
+
+  test('keeps connections open through a transfer of leadership, and sends new ones to the successor', async () => {
+    await using haproxy = await cluster.startHaproxy();
+    const clients = await connectClients(haproxy);
+    const old = await cluster.leader();
+    await countDuring(clients, async () => {
+      expect((await cluster.request(old, 'POST /v1/cluster/transfer', {})).ok).toBe(true);
+      // Longer than the four checks after which HAProxy would close the connections of a failed node.
+      for (let at = 1; at <= 50; at++, await sleep(100))
+        expect(await call(haproxy, 'INCR', 'short')).toBe(at);
+    });
+    expect(new Set(await Promise.all(clients.map(portOf)))).toEqual(new Set([old.port]));
+    await expectAtLeader([ioredisOf(haproxy)]);
+    expect(await (await request(haproxy, 'GET /v1/status')).json()).toMatchObject({ role: 'leader' });
+  });
+
+  test('uses all followers if it cannot reach the leader', async () => {
+    const nodes = await cluster.followers();
+    const config = readFileSync(cluster.file('operator', 'haproxy.cfg'), 'utf8');
+    await using haproxy = await startHaproxy({ nodes, root: cluster.file('operator', '') }, config);
+    await haproxy.program.prints('Running on backup');
+    const clients = Array.from({ length: 4 }, () => ioredisOf(haproxy));
+    expect(new Set(await Promise.all(clients.map(portOf)))).toEqual(new Set(nodes.map(({ port }) => port)));
+    for (const client of clients) expect(await client.set('a', '1')).toBe('OK');
+  });
 });
