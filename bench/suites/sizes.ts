@@ -14,7 +14,7 @@ import { workloadOf } from '../workloads.ts';
 
 /** Maximum number of attempts to measure a period in which the server starts no snapshot automatically. */
 const CALM_TRIES_MAX = 5;
-const IDLE_MS = 10_000;
+const IDLE_MS = 70_000;
 /** Operations for each key and each of `--seconds`, by the length of the pipelines. */
 const OPERATIONS_PER_KEY = new Map([
   [1, 1 / 5],

@@ -55,7 +55,9 @@ test.each([
   vi.spyOn(process, 'cpuUsage').mockImplementation(() => ({ user: 20_000 * percent(), system: 0 }));
   vi.spyOn(process.memoryUsage, 'rss').mockImplementation(() => (Date.now() === 0 ? 100 : 160) * MIB);
   collectWhenIdle({ bytes: 0, packedBytes: 0 });
-  vi.advanceTimersByTime((given.busySeconds + 8) * 1000);
+  vi.advanceTimersByTime((given.busySeconds + 58) * 1000);
+  expect(collect).not.toHaveBeenCalled();
+  vi.advanceTimersByTime(4000);
   expect(collect).toHaveBeenCalledTimes(given.collections);
   vi.advanceTimersByTime(3_600_000);
   expect(collect).toHaveBeenCalledTimes(given.collections);

@@ -15,8 +15,9 @@ const DELETED_BYTES_MIN: number = 32 * MIB;
 const ADDED_BYTES_MIN: number = 64 * MIB;
 const GROWN_BYTES_MIN: number = 192 * MIB;
 /**
- * A load leaves 10 to 20 MiB of working memory behind. A collection takes about 0.1 s, which neither light
- * traffic nor a short pause should pay for. So the load must have taken `busyMs` of CPU time or added
+ * A load leaves 10 to 20 MiB of working memory behind. A collection takes about 0.1 s, and discards
+ * optimized code that takes seconds to compile again. Neither light traffic nor a short pause should pay for
+ * that. So the load must have taken `busyMs` of CPU time or added
  * `addedBytes` of data, the process must have grown by `grownBytes`, and it must have used less than `share`
  * of a core for `checks` checks in a row.
  */
@@ -25,7 +26,7 @@ const AFTER_LOAD = {
   grownBytes: 8 * 2 ** 20,
   busyMs: 1000,
   share: 1 / 20,
-  checks: 3,
+  checks: 30,
 } as const;
 /**
  * A collection blocks only if little data is on the heap, or if the whole heap is small. Otherwise it is
