@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { sha1 } from './scripts/sha1.ts';
 import { commandsOf } from './commands/rows.ts';
 import { FORMAT_MAX } from './entry-format.ts';
 import { estimatedSteps, mayBeSlow } from './estimate.ts';
@@ -61,5 +62,6 @@ test('a script is estimated by its earlier runs', () => {
   const unknown = estimate('EVAL', quick, '0');
   for (const script of [quick, loop]) harness.run('EVAL', script, '0');
   expect(estimate('EVAL', quick, '0')).toBeLessThan(unknown / 10);
+  expect(estimate('EVALSHA', sha1(quick), '0')).toBe(estimate('EVAL', quick, '0'));
   expect(estimate('EVAL', loop, '0')).toBeGreaterThan(unknown);
 });

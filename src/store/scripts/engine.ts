@@ -259,7 +259,8 @@ class ScriptEngine {
   /** Returns images of a fresh interpreter, so that they do not depend on earlier runs in this process. */
   #baseImages(): BaseImages {
     if (this.#bases === null) {
-      const lua = newLua();
+      // It also runs the scripts, because V8 inlines only calls that always go to the same instance.
+      const lua = (this.#lua = newLua());
       showGlobals(lua, lua.state, 'loadGlobals');
       const library = lua.image();
       showGlobals(lua, lua.state, 'globals');

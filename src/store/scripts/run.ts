@@ -111,7 +111,10 @@ export function runFor(
   const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
   const keySteps = keyStepsOf(keys, context.keyspace);
   const steps = run({ name, keys, args, host }, recording);
-  context.keyspace.scriptHistory.record(given, steps, keySteps, host.addedElements);
+  const { scriptHistory } = context.keyspace;
+  scriptHistory.record(given, steps, keySteps, host.addedElements);
+  // Clients send a script's text once, and then its hash.
+  if (name !== given) scriptHistory.record(name, steps, keySteps, host.addedElements);
   context.scripts.spend(steps, steps > host.stepLimit || host.stop?.reason === 'work');
   if (host.stop !== null) return reply.error(stopped(context, host.stop, host.wrote));
   // The script's first command that needs memory was rejected. A retry may succeed once memory has been

@@ -90,8 +90,10 @@ export class Footprint extends KeyCollector {
     return this;
   }
 
-  add(key: string, slot: number = keySlot(key)): void {
-    if (this.slot === slot || this.slot === SEVERAL_SLOTS) return;
+  add(key: string, knownSlot?: number): void {
+    if (this.slot === SEVERAL_SLOTS) return;
+    const slot = knownSlot ?? keySlot(key);
+    if (this.slot === slot) return;
     if (this.slot === NO_SLOT) this.first = key;
     else this.other = key;
     this.slot = this.slot === NO_SLOT ? slot : SEVERAL_SLOTS;
