@@ -137,8 +137,6 @@ export interface DataCommand extends CommandSpec {
   readonly userAt?: (args: readonly string[]) => number;
   /** The argument at `userAt` is the TTL of a new lease, and not the ID of one. */
   readonly grantsLease?: true;
-  /** The command only renews the lease in its third argument, so a leader may delay it briefly. */
-  readonly renewsLease?: true;
   /** For a prefix whose arguments are a user and another call: returns the command of that call. */
   readonly wrappedCommand?: (args: readonly string[]) => DataCommand | undefined;
   /**

@@ -117,16 +117,6 @@ describe('pipelining', () => {
     await redis.expect('$-1', '+OK', ':1', '+OK', '$1\r\n2');
   });
 
-  test('renewals stop lingering when a command waits for earlier requests of its connection', async () => {
-    engine.holding = true;
-    redis.request('SET a 1', 'GET a');
-    await engine.whenOpen(2);
-    expect(engine.hasExpedited).toBe(false);
-    redis.request('CLIENT GETNAME');
-    await arrived();
-    expect(engine.hasExpedited).toBe(true);
-  });
-
   test('reads go through the log while earlier writes are pending', async () => {
     engine.holding = true;
     redis.request('SET a 1');

@@ -190,7 +190,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   whenIdle(run: () => void): void {
     if (this.idle) return run();
     this.#connection.backPressure.hold(run);
-    this.#connection.port.engine.expediteRenewals();
   }
 
   /** If the pipeline is idle, lets parsing continue, and runs the callback that was waiting for that. */
@@ -217,8 +216,7 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     const writes = this.#hasBufferedWrites && (!isSplit || requests.some(isWrite));
     const route = connection.port.router.route(requests, writes, connection);
     if (this.#pending === 0) this.#route = route;
-    else if (route !== this.#route && (route !== 'read' || this.#route !== 'log'))
-      return connection.port.engine.expediteRenewals();
+    else if (route !== this.#route && (route !== 'read' || this.#route !== 'log')) return;
     this.#buffered = isSplit ? this.#buffered.slice(requests.length) : [];
     this.#hasBufferedWrites &&= isSplit && this.#buffered.some(isWrite);
     this.#send(requests);

@@ -625,10 +625,6 @@ export class Driver implements Engine {
     this.#requests.pauseLeases(isPaused);
   }
 
-  expediteRenewals(): void {
-    this.#requests.expediteRenewals();
-  }
-
   onCommitNotice({ term, index }: CommitNotice): void {
     this.#step({ type: 'commitNotice', term, index });
   }

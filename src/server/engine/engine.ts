@@ -102,11 +102,6 @@ export interface Engine {
   replicateToAll(): void;
   /** Stops lease time while this node leads, or lets it run again. For CLIENT PAUSE. */
   pauseLeases(isPaused: boolean): void;
-  /**
-   * Call when a request has to wait for earlier ones of its client, which may linger: see
-   * `batching/lingering.ts`.
-   */
-  expediteRenewals(): void;
   /** How many batches the log has stored with a direct write. */
   readonly directWrites: number;
   readonly snapshots: SnapshotStatus;

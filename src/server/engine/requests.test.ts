@@ -10,12 +10,11 @@ import { PENDING_BYTES_MAX } from './admission.ts';
 import { BATCH_BYTES_MAX } from './batching/batch.ts';
 import { BlockedClients } from './blocking/blocked-clients.ts';
 import { type Clock, systemClock } from '../clock.ts';
-import { RENEWAL_INTERVAL_MS } from './batching/lingering.ts';
 import type { Client, CommandRequest, Request } from './request.ts';
 import { Requests } from './requests.ts';
 import { StoreEvents } from './store-events.ts';
 import { ManualClock } from '../testing/clock.ts';
-import { applyEntry, newGroup, RecordingClient, requestOf, started } from '../testing/requests.ts';
+import { applyEntry, RecordingClient, requestOf } from '../testing/requests.ts';
 
 let store: StateMachine;
 let wall: number;
@@ -304,6 +303,13 @@ describe('requests that go through the log', () => {
       expect(proposals).toHaveLength(1);
     });
 
+    test('does not delay an entry that advances the time', () => {
+      join();
+      requests.advanceTime();
+      timers.pass(0);
+      expect(proposals).toHaveLength(1);
+    });
+
     test('is not delayed if it was forwarded', () => {
       join(false);
       expect(proposals).toHaveLength(1);
@@ -327,97 +333,6 @@ describe('requests that go through the log', () => {
     commit();
     send('SET a 4');
     expect(readTasks).toEqual([]);
-  });
-
-  describe('lease renewals', () => {
-    let lease: string;
-    let shortLease: string;
-    let port = 0;
-    const renew = (id = lease, group: Client['group'] = null, remoteAddress = `host:${port++}`): void => {
-      const sender = Object.assign(new RecordingClient(), { group });
-      Object.assign(sender.identity, { remoteAddress });
-      requests.submit('log', started(command(`KVORUM.LEASE RENEW ${id}`, sender)));
-      requests.flush();
-    };
-
-    beforeEach(() => {
-      for (const line of ['SET raises the-version', 'KVORUM.LEASE GRANT 100000', 'KVORUM.LEASE GRANT 900']) {
-        send(line);
-        requests.flush();
-        commit();
-      }
-      [lease = '', shortLease = ''] = client.replies.slice(1).map((reply) => reply.replace(':', ''));
-      pace = 0;
-      renew();
-      expect(proposals).toHaveLength(1);
-      commit();
-    });
-
-    test('share one entry in each interval', () => {
-      for (let count = 0; count < 3; count++) renew();
-      timers.pass(RENEWAL_INTERVAL_MS - 1);
-      expect(proposals).toEqual([]);
-      timers.pass(1);
-      expect(proposals).toHaveLength(1);
-      const { operations } = decodeBatch(proposals[0]!.payload);
-      expect(operations.filter((each) => 'args' in each && each.args[1] === 'RENEW')).toHaveLength(3);
-    });
-
-    test('do not delay another write', () => {
-      renew();
-      send('SET a 1');
-      timers.pass(0);
-      expect(proposals).toHaveLength(1);
-    });
-
-    test('do not delay an entry that advances the time', () => {
-      renew();
-      requests.advanceTime();
-      timers.pass(0);
-      expect(proposals).toHaveLength(1);
-    });
-
-    test('do not wait once a request of their client waits for them', () => {
-      renew();
-      requests.expediteRenewals();
-      timers.pass(0);
-      expect(proposals).toHaveLength(1);
-    });
-
-    test('do not wait again if their connections send one after the other', () => {
-      const connections = ['one:1', 'other:1'];
-      for (const address of connections) renew(lease, null, address);
-      timers.pass(RENEWAL_INTERVAL_MS);
-      for (let round = 0; round < 20; round++) {
-        commit();
-        for (const address of connections) renew(lease, null, address);
-        expect(proposals).not.toEqual([]);
-        timers.pass(RENEWAL_INTERVAL_MS);
-      }
-    });
-
-    test('rarely wait if a client sends one after the other on new connections', () => {
-      let waits = 0;
-      for (let count = 0; count < 50; count++) {
-        renew();
-        if (proposals.length === 0) {
-          waits++;
-          timers.pass(RENEWAL_INTERVAL_MS);
-        }
-        commit();
-      }
-      expect(waits).toBe(3);
-    });
-
-    test('do not wait if the lease could end meanwhile', () => {
-      renew(shortLease);
-      expect(proposals).toHaveLength(1);
-    });
-
-    test('do not wait if they were forwarded', () => {
-      renew(lease, newGroup(true));
-      expect(proposals).toHaveLength(1);
-    });
   });
 
   test('an entry that takes long to commit does not hold up the next', () => {

@@ -141,11 +141,6 @@ export class Requests {
     group.close();
   }
 
-  /** See `Engine.expediteRenewals`. */
-  expediteRenewals(): void {
-    this.#writes.expediteRenewals();
-  }
-
   /** Whether the request goes before held requests. */
   readonly #overtakes = (request: Request): boolean => {
     if (this.heldRequests === 0 || needsSlice(request)) return false;

@@ -60,7 +60,6 @@ export class FakeEngine implements Engine {
   holding = false;
   replicas = 0;
   replicatesToAll = false;
-  hasExpedited = false;
   /** Milliseconds since the last message from the other node, and since it last acknowledged entries. */
   silentMs = 0;
   lagMs = 0;
@@ -210,10 +209,6 @@ export class FakeEngine implements Engine {
   }
 
   pauseLeases(): void {}
-
-  expediteRenewals(): void {
-    this.hasExpedited = true;
-  }
 
   awaitUnlocked(): Promise<null> {
     return Promise.resolve(null);

@@ -24,7 +24,6 @@ export function blankRow(): object {
     anywhere: undefined,
     ofUser: undefined,
     userAt: undefined,
-    renewsLease: undefined,
     clusterVersion: undefined,
     precondition: undefined,
     blocksIf: undefined,

@@ -20,7 +20,7 @@ export const LEASE_TTL_MS_MIN = 100;
 export const LEASE_TTL_MS_MAX: number = 365 * 24 * 3600 * 1000;
 export const LEASES_MAX = 1_000_000;
 /** The most that one tick adds, so that a pause of the leader does not count against leases. */
-export const TICK_MS_MAX = 1000;
+const TICK_MS_MAX = 1000;
 /** The longest time between two ticks, which is the most that an election adds to a lease. */
 export const TICK_INTERVAL_MS = 500;
 /**
@@ -208,7 +208,6 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|renew',
-    renewsLease: true,
     flags: ['write', 'noscript', 'fast'],
     anywhere: true,
     direct: 'bounded',

@@ -55,8 +55,7 @@ export class PipelinedClient implements Client, FlowControl {
     this.identity = options.identity ?? { ...NODE_CLIENT.identity, userName: 'default' };
     Object.defineProperty(this.writer, 'length', { get: () => options.unreadBytes?.() ?? 0 });
     const memory = { isWithinLimit: true, admits: () => true, count() {} };
-    const engine = { expediteRenewals() {} };
-    this.port = { router: node.router, engine, memory, proxy: true, clusterDown: () => REFUSED };
+    this.port = { router: node.router, engine: {}, memory, proxy: true, clusterDown: () => REFUSED };
   }
 
   send(requests: readonly Request[]): void {

@@ -92,12 +92,6 @@ export class Delays {
     this.#onlyClient = expected === 1 && replied === 1 ? (requests[0]?.client ?? null) : null;
   }
 
-  expediteRenewals(): void {
-    const { isWaiting } = this.lingering;
-    this.lingering.expediteRenewals();
-    if (isWaiting) this.#context.scheduleFlush();
-  }
-
   #canGrow(): boolean {
     return this.#batches.queued[0]?.isSealed !== true;
   }

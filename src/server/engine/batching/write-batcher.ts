@@ -130,10 +130,6 @@ export class WriteBatcher {
     else this.#delays.scheduleFlushFor(request);
   }
 
-  expediteRenewals(): void {
-    this.#delays?.expediteRenewals();
-  }
-
   addRetry(request: CommandRequest): void {
     this.#retries.push(request);
   }
