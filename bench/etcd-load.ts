@@ -2,6 +2,7 @@
  * A minimal etcd client, with the protobuf messages it needs written by hand. Each client has one connection,
  * with as many concurrent calls as the pipeline is deep.
  */
+import type { TlsLogin } from './dial.ts';
 import { GrpcConnection } from './grpc.ts';
 import type { Connection } from './load.ts';
 import { keyOf, NUMBER, valueOf, type Workload, writeDigits } from './workloads.ts';
@@ -84,10 +85,11 @@ export async function connectEtcd(
   port: number,
   workload: Workload,
   client: number,
+  login?: TlsLogin,
 ): Promise<Connection> {
   const { verb, valueBytes } = workload;
   const template = verb === 'SET' ? putRequest(workload, client) : field(1, keyOf(workload));
-  const connection = await GrpcConnection.open(host, port, verb === 'SET' ? PUT : RANGE);
+  const connection = await GrpcConnection.open(host, port, verb === 'SET' ? PUT : RANGE, login);
   return {
     send(nextKey, count, done): void {
       const requests = Array.from({ length: count }, () => numbered(template, nextKey()));

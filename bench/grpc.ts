@@ -4,8 +4,8 @@
  *
  * Response headers are not decoded: a unary call has succeeded if it returns a message.
  */
-import { once } from 'node:events';
-import { connect, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
+import { connected, dial, type TlsLogin } from './dial.ts';
 
 const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const FRAME = { data: 0, headers: 1, reset: 3, settings: 4, ping: 6, goAway: 7, windowUpdate: 8 } as const;
@@ -55,7 +55,7 @@ export class GrpcConnection {
   #receivedBytes = 0;
   #waitsForWindow = false;
 
-  private constructor(host: string, port: number, path: string) {
+  private constructor(host: string, port: number, path: string, login?: TlsLogin) {
     const headers = [
       [':path', path],
       [':authority', `${host}:${port}`],
@@ -70,15 +70,15 @@ export class GrpcConnection {
     this.#queue(FRAME.settings, 0, 0, Buffer.from([0, INITIAL_WINDOW_SETTING, ...uint32(WINDOW_BYTES)]));
     this.#queue(FRAME.windowUpdate, 0, 0, uint32(WINDOW_BYTES - DEFAULT_WINDOW_BYTES));
     const onread = { buffer: READ_BUFFER, callback: (length: number) => this.#read(length) };
-    this.#socket = connect({ host, port, noDelay: true, onread })
+    this.#socket = dial({ host, port, onread, ALPNProtocols: ['h2'] }, login)
       .on('error', (error) => this.#fail(error))
       .on('close', () => this.#fail(new Error(`the connection for ${path} is closed`)));
   }
 
   /** `path` is the method, such as `/etcdserverpb.KV/Put`, in at most 126 ASCII characters. */
-  static async open(host: string, port: number, path: string): Promise<GrpcConnection> {
-    const connection = new GrpcConnection(host, port, path);
-    await once(connection.#socket, 'connect');
+  static async open(host: string, port: number, path: string, login?: TlsLogin): Promise<GrpcConnection> {
+    const connection = new GrpcConnection(host, port, path, login);
+    await connected(connection.#socket);
     return connection;
   }
 

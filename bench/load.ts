@@ -1,5 +1,6 @@
 /**
- * The load generator for every system: a closed loop of clients, each with one batch of operations in flight.
+ * The load generator for every system: clients in a closed loop or at a fixed rate, each with at most one
+ * batch of operations in flight.
  */
 import { invariant } from '../src/raft/types.ts';
 import type { Workload } from './workloads.ts';
@@ -64,14 +65,14 @@ export function eachKey(first: number, end: number): Plan {
 export async function withClients<Result>(
   workload: Workload,
   connect: (workload: Workload, client: number) => Promise<Connection>,
-  use: (run: (plan: Plan) => Promise<Timing>) => Promise<Result>,
+  use: (run: (plan: Plan) => Promise<Timing>, connections: readonly Connection[]) => Promise<Result>,
 ): Promise<Result> {
   const connections: Connection[] = [];
   try {
     // Connect one at a time, because a thousand concurrent connects overflow the listen backlog.
     while (connections.length < workload.clients)
       connections.push(await connect(workload, connections.length));
-    return await use((plan) => run(connections, workload.pipeline, plan));
+    return await use((plan) => run(connections, workload.pipeline, plan), connections);
   } finally {
     for (const connection of connections) connection.close();
   }
@@ -101,8 +102,55 @@ async function run(connections: readonly Connection[], pipeline: number, plan: P
     });
   const watch = silence(() => last);
   await Promise.race([watch.broken, Promise.all(connections.map(closedLoop))]).finally(watch.stop);
+  return timingOf(latencies, operations, last - start);
+}
+
+/**
+ * Sends single operations at random times, `perSecond` on average, regardless of the replies. Latencies
+ * include the wait for a free connection, but not the lateness of the generator's own timer.
+ */
+export async function runAtRate(
+  connections: readonly Connection[],
+  perSecond: number,
+  plan: Plan,
+): Promise<Timing> {
+  const latencies = new Latencies();
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  const idle = [...connections];
+  const arrivals: number[] = [];
+  const start = performance.now();
+  let [last, nextAt, sent, isOver] = [start, start, 0, false];
+  const send = (): void => {
+    while (idle.length > 0 && sent < arrivals.length) {
+      const [connection, arrivedAt = 0] = [idle.shift() as Connection, arrivals[sent++]];
+      connection.send(plan.nextKey, 1, (error) => {
+        if (error !== undefined) return reject(error);
+        last = performance.now();
+        latencies.add(last - arrivedAt);
+        idle.push(connection);
+        send();
+      });
+    }
+    if (isOver && idle.length === connections.length) resolve();
+  };
+  const timer = setInterval(() => {
+    const now = performance.now();
+    while (nextAt <= now && !(isOver ||= plan.grant(1, nextAt) === 0)) {
+      arrivals.push(now);
+      nextAt -= (1000 * Math.log(1 - Math.random())) / perSecond;
+    }
+    send();
+  }, 1);
+  const watch = silence(() => last);
+  await Promise.race([watch.broken, promise])
+    .finally(watch.stop)
+    .finally(() => clearInterval(timer));
+  return timingOf(latencies, sent, last - start);
+}
+
+function timingOf(latencies: Latencies, operations: number, ms: number): Timing {
   const [p50Ms = 0, p99Ms = 0, p999Ms = 0, maxMs = 0] = latencies.percentiles(0.5, 0.99, 0.999, 1);
-  return { operations, opsPerSecond: operations / ((last - start) / 1000), p50Ms, p99Ms, p999Ms, maxMs };
+  return { operations, opsPerSecond: operations / (ms / 1000), p50Ms, p99Ms, p999Ms, maxMs };
 }
 
 function silence(last: () => number): { broken: Promise<never>; stop: () => void } {

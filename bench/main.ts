@@ -6,7 +6,7 @@
  * --suite a,b          the suites to run
  *     core             SET and GET with 1 and 50 clients and in pipelines; LPUSH, ZADD and HSET
  *     size             one node with 1M keys: memory, restart, a snapshot and the latency during it
- *     resident         the memory of each node with 100,000 keys: under load, and ten seconds later
+ *     resident         the memory of each node with 100,000 keys: under load, and 70 seconds later
  *     restart          the same node's restart from the files as written, and from a snapshot alone
  *     collections      memory and the longest stall while a node is filled with collections
  *     costs            RANDOMKEY, SCAN, INFO, SORT and SINTERSTORE at two sizes; listing; idle nodes
@@ -41,7 +41,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { join } from 'node:path';
 
-import { fail, matching, optionsOf, programAt, redisVersionAt } from './options.ts';
+import { fail, matching, optionsOf, programAt, requireWaitAof } from './options.ts';
 import { CLI } from './processes.ts';
 import { markdownOf } from './report/markdown.ts';
 import type { Report } from './results.ts';
@@ -53,7 +53,6 @@ import { titleOf } from './workloads.ts';
 
 /** With fewer keys, one stage of the `growth` scenario would have none. */
 const KEYS_MIN = 20;
-const WAITAOF_SINCE = '7.2';
 
 const OPTIONS = {
   suite: { type: 'string', default: 'core,size' },
@@ -150,9 +149,7 @@ function chosenSystems(): System[] {
 }
 
 function redis8Systems(program: string): System[] {
-  const version = redisVersionAt('--redis8', program);
-  if (version.localeCompare(WAITAOF_SINCE, 'en', { numeric: true }) < 0)
-    fail(`--redis8: ${program} is Redis ${version}, which has no WAITAOF; use ${WAITAOF_SINCE} or later`);
+  requireWaitAof(program);
   return [redisOf('redis8-1', program), replicatedRedisOf('redis8-3', program)];
 }
 

@@ -56,6 +56,14 @@ export function redisVersionAt(flag: string, program: string): string {
   );
 }
 
+/** Returns the version of the program in `--redis8`. */
+export function requireWaitAof(program: string): string {
+  const version = redisVersionAt('--redis8', program);
+  if (version.localeCompare('7.2', 'en', { numeric: true }) < 0)
+    fail(`--redis8: ${program} is Redis ${version}, which has no WAITAOF; use 7.2 or later`);
+  return version;
+}
+
 function expressionOf(pattern: string): RegExp {
   try {
     return new RegExp(pattern, 'i');

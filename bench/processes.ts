@@ -65,6 +65,12 @@ export function start(
   return child;
 }
 
+/** Cleans up processes and a folder that were created elsewhere, when the benchmark ends. */
+export function adopt(children: readonly ChildProcess[], folder: string): void {
+  for (const child of children) alive.add(child);
+  folders.add(folder);
+}
+
 /** Lets the benchmark continue if the process exits. Its output is still printed. */
 export function tolerateExit(child: ChildProcess): void {
   tolerated.add(child);

@@ -2,9 +2,9 @@
  * A Redis client that costs little more than its system calls. A connection encodes its batch once, writes
  * new digits into it for every send, and only counts the replies.
  */
-import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 
+import { connected, dial, type TlsLogin } from './dial.ts';
 import { type Connection, type Done, eachKey, withClients } from './load.ts';
 import { ReplyCounter } from './reply-counter.ts';
 import {
@@ -36,22 +36,24 @@ export class RespSocket {
   readonly #replies = new ReplyCounter();
   #done: Done | null = null;
 
-  private constructor(host: string, port: number) {
+  private constructor(host: string, port: number, login?: TlsLogin) {
     const onread = { buffer: READ_BUFFER, callback: (length: number) => this.#received(length) };
-    this.socket = connect({ host, port, noDelay: true, onread })
+    this.socket = dial({ host, port, onread }, login)
       .on('error', (error) => this.#finish(error))
       .on('close', () => this.#finish(new Error('the server closed the connection')));
   }
 
-  static async open(host: string, port: number, greeting?: Command): Promise<RespSocket> {
-    const line = new RespSocket(host, port);
-    await once(line.socket, 'connect');
-    if (greeting === undefined) return line;
+  static async open(host: string, port: number, greeting?: Command, login?: TlsLogin): Promise<RespSocket> {
+    const line = new RespSocket(host, port, login);
+    await connected(line.socket);
+    if (login?.password !== undefined) await line.#call(['AUTH', login.password]);
+    if (greeting !== undefined) await line.#call(greeting);
+    return line;
+  }
+
+  #call(command: Command): Promise<void> {
     return new Promise((resolve, reject) => {
-      line.exchange(Buffer.from(encode(greeting)), 1, (error) => {
-        if (error === undefined) resolve(line);
-        else reject(error);
-      });
+      this.exchange(Buffer.from(encode(command)), 1, (error) => (error ? reject(error) : resolve()));
     });
   }
 
@@ -82,6 +84,7 @@ export async function connectResp(
   workload: Workload,
   client: number,
   afterBatch: readonly Command[] = [],
+  login?: TlsLogin,
 ): Promise<Connection> {
   const { verb, pipeline, valueBytes, atFollowers } = workload;
   const { commands, receiver } = OPERATIONS[verb];
@@ -94,7 +97,7 @@ export async function connectResp(
   const [size, replies] = [text.length / pipeline, operations[0]?.length ?? 0];
   const numbers = offsetsOf(NUMBER, batch.subarray(0, size));
   const randoms = offsetsOf(RANDOM, batch.subarray(0, size));
-  const line = await RespSocket.open(host, port, atFollowers ? ['READONLY'] : undefined);
+  const line = await RespSocket.open(host, port, atFollowers ? ['READONLY'] : undefined, login);
   const sender: Connection = {
     send(nextKey, count, done) {
       // The batch buffer can be overwritten: all replies to the previous batch have arrived, so the socket
@@ -113,7 +116,7 @@ export async function connectResp(
   const { once: greeting, each } = receiver(own);
   return withReceiver(
     sender,
-    await RespSocket.open(host, port, greeting),
+    await RespSocket.open(host, port, greeting, login),
     each === undefined ? '' : encode(each),
   );
 }
@@ -148,10 +151,11 @@ export async function fillResp(
   host: string,
   port: number,
   workload: Workload = workloadOf('SET'),
+  login?: TlsLogin,
 ): Promise<void> {
   await withClients(
     { ...workload, clients: 4, pipeline: Math.ceil(FILL_BYTES / workload.valueBytes), atFollowers: false },
-    (filling, client) => connectResp(host, port, filling, client),
+    (filling, client) => connectResp(host, port, filling, client, [], login),
     (run) => run(eachKey(0, workload.keys)),
   );
 }

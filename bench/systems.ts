@@ -23,6 +23,8 @@ import type { Command, Workload } from './workloads.ts';
 export interface Server {
   /** Port for clients. */
   readonly port: number;
+  /** A second port for clients, if Redis or etcd was given {@link TlsPaths}. */
+  readonly tlsPort?: number;
   /** HTTP address; only kvorum has one. */
   readonly url?: string;
   /** The data directory; only for kvorum. */
@@ -31,6 +33,9 @@ export interface Server {
   /** Restarts the server on the same data, after its process has exited. Only kvorum takes a `program`. */
   restart(program?: string): void;
 }
+
+/** PEM files with which servers encrypt the traffic between them, and that on their `tlsPort`. */
+export type TlsPaths = Readonly<Record<'cert' | 'key' | 'ca', string>>;
 
 /** A running system, started on fresh data. */
 export interface Running {
@@ -76,7 +81,7 @@ export const PEERS: readonly System[] = [
     nodes: 3,
     promise: ON_A_MAJORITY,
     version: () => versionOf('etcd', ['--version']),
-    start: startEtcd,
+    start: () => startEtcd(),
   },
 ];
 
@@ -163,17 +168,26 @@ async function startRedis(program: string): Promise<Running> {
 }
 
 /** `roundTripMs` is added between the primary and its replicas. */
-export async function startReplicatedRedis(program: string, roundTripMs = 0): Promise<Running> {
+export async function startReplicatedRedis(
+  program: string,
+  roundTripMs = 0,
+  tls?: TlsPaths,
+): Promise<Running> {
   const folder = freshFolder('redis-3');
-  const primary = await startRedisServer(program, join(folder, 'primary'), [
-    '--repl-diskless-sync-delay',
-    '0',
-  ]);
-  const [source = 0] = roundTripMs > 0 ? await freePorts(1) : [primary.port];
-  if (roundTripMs > 0) await slowLink(source, primary.port, roundTripMs / 2);
+  const primary = await startRedisServer(
+    program,
+    join(folder, 'primary'),
+    ['--repl-diskless-sync-delay', '0'],
+    tls,
+  );
+  const port = primary.tlsPort ?? primary.port;
+  const [source = 0] = roundTripMs > 0 ? await freePorts(1) : [port];
+  if (roundTripMs > 0) await slowLink(source, port, roundTripMs / 2);
   const replicas: Server[] = [];
   for (const name of ['replica-1', 'replica-2'])
-    replicas.push(await startRedisServer(program, join(folder, name), ['--replicaof', HOST, `${source}`]));
+    replicas.push(
+      await startRedisServer(program, join(folder, name), ['--replicaof', HOST, `${source}`], tls),
+    );
   await until('both replicas are online', async () =>
     (await ask(primary, 'INFO', 'replication')).match(/state=online/g)?.length === 2 ? true : null,
   );
@@ -184,16 +198,25 @@ export async function startReplicatedRedis(program: string, roundTripMs = 0): Pr
   };
 }
 
-async function startRedisServer(program: string, folder: string, flags: readonly string[]): Promise<Server> {
-  const [port = 0] = await freePorts(1);
+async function startRedisServer(
+  program: string,
+  folder: string,
+  flags: readonly string[],
+  tls?: TlsPaths,
+): Promise<Server> {
+  const [port = 0, tlsPort = 0] = await freePorts(2);
   const args = ['--bind', HOST, '--port', String(port), '--dir', folder, '--save', '', ...flags];
+  if (tls !== undefined) {
+    args.push('--tls-port', `${tlsPort}`, '--tls-replication', 'yes', '--tls-auth-clients', 'optional');
+    args.push('--tls-cert-file', tls.cert, '--tls-key-file', tls.key, '--tls-ca-cert-file', tls.ca);
+  }
   const redis = serverOf(port, () =>
     start(program, [...args, '--appendonly', 'yes', '--appendfsync', 'always'], folder),
   );
   await until('redis-server responds', async () => {
     return (await askResp(HOST, port, ['PING'])) === '+PONG' ? true : null;
   });
-  return redis;
+  return { ...redis, ...(tls && { tlsPort }) };
 }
 
 export async function startKvorumSystem(count: number, launch: Launch): Promise<Running> {
@@ -236,38 +259,39 @@ function respSystem(leader: Server, followers: readonly Server[], folder: string
   };
 }
 
-async function startEtcd(): Promise<Running> {
+export async function startEtcd(tls?: TlsPaths): Promise<Running> {
   const folder = freshFolder('etcd');
-  const ports = await freePorts(6);
+  const ports = await freePorts(9);
   const nodes = [0, 1, 2].map((at) => ({
     name: `e${at}`,
     client: `http://${HOST}:${ports[at] ?? 0}`,
-    peer: `http://${HOST}:${ports[at + 3] ?? 0}`,
+    peer: `${tls ? 'https' : 'http'}://${HOST}:${ports[at + 3] ?? 0}`,
+    tlsPort: ports[at + 6] ?? 0,
   }));
-  const cluster = nodes.map(({ name, peer }) => `${name}=${peer}`).join(',');
-  const servers = nodes.map(({ name, client, peer }, at) => {
+  const servers = nodes.map(({ name, client, peer, tlsPort }, at) => {
     const home = join(folder, name);
-    const urls = ['--listen-client-urls', client, '--advertise-client-urls', client];
-    urls.push(
-      '--listen-peer-urls',
-      peer,
-      '--initial-advertise-peer-urls',
-      peer,
-      '--initial-cluster',
-      cluster,
-    );
-    const args = [
-      '--name',
+    const settings = {
       name,
-      '--data-dir',
-      join(home, 'data'),
-      ...urls,
-      '--initial-cluster-state',
-      'new',
-    ];
-    return serverOf(ports[at] ?? 0, () =>
-      start('etcd', [...args, '--logger', 'zap', '--log-level', 'error'], home),
-    );
+      'data-dir': join(home, 'data'),
+      'listen-client-urls': client,
+      'advertise-client-urls': client,
+      'listen-peer-urls': peer,
+      'initial-advertise-peer-urls': peer,
+      'initial-cluster': nodes.map((node) => `${node.name}=${node.peer}`).join(),
+      'initial-cluster-state': 'new',
+      logger: 'zap',
+      'log-level': 'error',
+      ...(tls && {
+        'listen-client-urls': `${client},https://${HOST}:${tlsPort}`,
+        'cert-file': tls.cert,
+        'key-file': tls.key,
+        'peer-cert-file': tls.cert,
+        'peer-key-file': tls.key,
+        'peer-trusted-ca-file': tls.ca,
+      }),
+    };
+    const args = Object.entries(settings).map(([flag, value]) => `--${flag}=${value}`);
+    return { ...serverOf(ports[at] ?? 0, () => start('etcd', args, home)), ...(tls && { tlsPort }) };
   });
   const leader = await until('an etcd node leads', async () => {
     for (const server of servers) {

@@ -44,6 +44,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       applications: 'bench/applications/main.ts',
       commands: 'bench/commands/main.ts',
       failover: 'bench/failover.ts',
+      installed: 'bench/installed/main.ts',
       jobs: 'bench/jobs.ts',
       library: '--expose-gc bench/library.ts',
       locks: 'bench/locks/main.ts',

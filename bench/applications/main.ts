@@ -14,7 +14,7 @@
  * --warm-up N            seconds of load before each row of kvorum, tripled for BullMQ (3)
  * ```
  */
-import { fail, matching, optionsOf, positive, redisVersionAt } from '../options.ts';
+import { fail, matching, optionsOf, positive, requireWaitAof } from '../options.ts';
 import { deploy, isKvorum, roundTripsOf, type Sample, type Target, underLoad } from './measure.ts';
 import { loadTable, roundTripTable, type Row } from './report.ts';
 import { type Application, APPLICATIONS, type Instance } from './workloads.ts';
@@ -120,10 +120,7 @@ function showProgress({ name }: Application, roundTripMs: number): void {
 
 function describeRedis(): string {
   if (options.redis8 === undefined) return 'no Redis (see --redis8)';
-  const version = redisVersionAt('--redis8', options.redis8);
-  if (version.localeCompare('7.2', 'en', { numeric: true }) < 0)
-    fail(`--redis8: Redis ${version} has no WAITAOF; use 7.2 or later`);
-  return `Redis ${version}`;
+  return `Redis ${requireWaitAof(options.redis8)}`;
 }
 
 /** Each direction takes half, and timers count whole milliseconds. */

@@ -1,8 +1,10 @@
 /** The cluster from the files of `kvorum init`, on which the application soak and the libraries run. */
 import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { caughtUp, leaderAmong, others } from '../../support/faults/machines.ts';
 import { Processes } from '../../support/faults/processes.ts';
+import { run } from '../../support/processes.ts';
 import { startInstalled } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { hasTool } from '../../support/tools.ts';
@@ -34,4 +36,12 @@ test('it replaces a leader that is cut off from the other nodes', async () => {
   await caughtUp(machines.all);
   expect(await call(old, 'GET', 'a')).toBe('1');
   expect(await machines.kvorum(old, 'status')).toContain('leader');
+});
+
+test.runIf(hasTool('haproxy'))('its benchmark reports each kind of load', async () => {
+  const program = join(import.meta.dirname, '../../../bench/installed/main.ts');
+  const tiny = '--rounds 1 --seconds 0.05 --warm-up 10 --keys 1000 --match SET.c=50.P=1(,|$)';
+  const printed = await run(process.execPath, [program, ...tiny.split(' ')]);
+  for (const title of ['follower: SET c=50 P=1', '2000 per second', 'cold'])
+    expect(printed).toMatch(new RegExp(`${title} +\\| kvorum +\\| \\d`));
 });
