@@ -1,6 +1,7 @@
 /** TLS sockets share one read buffer, and still deliver the records of their last read when paused. */
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { createConnection } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -51,6 +52,18 @@ describe.each(['leader', 'follower'] as const)('with TLS at a %s', (role) => {
     expect(received).toBeLessThan(40e6);
     const replies = values.map((value) => `+OK\r\n$${value.length}\r\n${value}\r\n`).join('');
     expect(hashOf(Buffer.concat(await socket.toArray()))).toBe(hashOf(`+OK\r\n${replies}+OK\r\n`));
+  });
+
+  test('a connection that is reset within a request does not affect the node', async () => {
+    const node = await cluster[role]();
+    for (const port of [node.port, node.httpPort]) {
+      const socket = createConnection(port, '127.0.0.1');
+      const secure = connect({ socket, host: '127.0.0.1', ca: cluster.credentials.ca }).on('error', () => {});
+      secure.write(port === node.port ? 'PING\r\nGET' : 'GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\nGET');
+      await once(secure, 'data');
+      await once(socket.resetAndDestroy(), 'close');
+      expect(await call(node, 'PING')).toBe('PONG');
+    }
   });
 
   test('pipelined HTTP requests with long bodies keep their order and content', async () => {
