@@ -401,9 +401,9 @@ class Server {
     const deadline = systemClock.monotonic() + STOP_MS_MAX;
     const failures: unknown[] = [];
     const steps: readonly (() => unknown)[] = [
+      () => this.#leaveLeadership(),
       () => this.#timers.forEach((cancel) => cancel()),
       () => clearInterval(this.#idleCollector),
-      () => this.#leaveLeadership(),
       () => this.#sentinel?.close(),
       () => this.#port?.close(),
       () => this.#stopRegistrar?.(),
@@ -434,9 +434,15 @@ class Server {
 
   /** Transfers leadership, and gives clients and load balancers time to find the successor. */
   async #leaveLeadership(): Promise<void> {
-    if ((await this.#driver?.transferLeadership()) === true) await sleep(REDIRECT_MS);
+    const transfer = async (): Promise<void> => {
+      if ((await this.#driver?.transferLeadership()) === true) await sleep(REDIRECT_MS);
+    };
+    await transfer();
     const ms = this.#foundAsLeaderAt + LEADER_CHECKS_MS - systemClock.monotonic();
-    if (ms > 0 && this.#driver?.leading === false) await sleep(ms);
+    if (ms <= 0 || this.#driver?.leading !== false) return;
+    await sleep(ms);
+    // The successor may have given leadership back.
+    await transfer();
   }
 
   async #prepareRestart(deadline: number): Promise<void> {

@@ -192,11 +192,31 @@ describe.runIf(hasHaproxy)('the HAProxy configuration of kvorum init', () => {
     expect(await (await request(haproxy, 'GET /v1/status')).json()).toMatchObject({ role: 'leader' });
   });
 
-  test('uses all followers if it cannot reach the leader', async () => {
+  test('has found the successor before a stopping leader closes its connections', async () => {
+    await using haproxy = await cluster.startHaproxy();
+    const [client] = await connectClients(haproxy);
+    const old = await cluster.leader();
+    const stopped = cluster.kill(old, 'SIGTERM');
+    await once(client!, 'close');
+    const log = haproxy.program.out;
+    await stopped;
+    await cluster.launch(old);
+    expect(log).toContain(`redis/${old.id} is stopping`);
+    expect(log).toContain(`redis/${(await cluster.leader()).id} is UP`);
+  });
+
+  test('uses all followers, by their DNS names, if it cannot reach the leader', async () => {
     const nodes = await cluster.followers();
-    const config = readFileSync(cluster.file('operator', 'haproxy.cfg'), 'utf8');
-    await using haproxy = await startHaproxy({ nodes, root: cluster.file('operator', '') }, config);
-    await haproxy.program.prints('Running on backup');
+    const config = readFileSync(cluster.file('operator', 'haproxy.cfg'), 'utf8').replace(
+      'parse-resolv-conf',
+      `nameserver test 127.0.0.1:${await startNameServer()}`,
+    );
+    await using haproxy = await startHaproxy(
+      { nodes, root: cluster.file('operator', '') },
+      config,
+      'node.test',
+    );
+    for (const { id } of nodes) await haproxy.program.prints(`redis/${id} is stopping`);
     const clients = Array.from({ length: 4 }, () => ioredisOf(haproxy));
     expect(new Set(await Promise.all(clients.map(portOf)))).toEqual(new Set(nodes.map(({ port }) => port)));
     for (const client of clients) expect(await client.set('a', '1')).toBe('OK');
