@@ -65,3 +65,12 @@ test('a script is estimated by its earlier runs', () => {
   expect(estimate('EVALSHA', sha1(quick), '0')).toBe(estimate('EVAL', quick, '0'));
   expect(estimate('EVAL', loop, '0')).toBeGreaterThan(unknown);
 });
+
+test("a new script's estimate stays the same during the 16 calls that follow its first", () => {
+  const estimates = Array.from({ length: 18 }, () => {
+    const steps = estimate('EVAL', 'return 2', '0');
+    harness.run('EVAL', 'return 2', '0');
+    return steps;
+  });
+  expect(estimates).toEqual([10_000_000, ...Array<number>(16).fill(625_000), 39_063]);
+});

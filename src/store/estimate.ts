@@ -25,8 +25,11 @@ const PATTERN_BYTES_PER_VISIT = 16;
 /** Steps of a script that has not run on this node yet, and the least steps of any script. */
 const UNKNOWN_SCRIPT_STEPS = 10_000_000;
 const SCRIPT_STEPS_MIN = 10_000;
-/** A few fast runs prove little. For each, this many calls count no more than one of an unknown script. */
-const CALLS_PER_KNOWN_RUN = 16;
+/**
+ * A few fast runs prove little, so the calls that count as one unknown script grow in stages of this factor.
+ * An estimate that fell with every run would be too low by the time its slice is measured.
+ */
+const CALLS_GROWTH = 16;
 const FAST_ARGUMENTS_MAX = 256;
 /** Steps to find or add the element that an argument names. */
 const ARGUMENT_STEPS = 1000;
@@ -183,7 +186,9 @@ export function earlierRuns(position: number): Estimate {
     if (runs === undefined) return UNKNOWN_SCRIPT_STEPS;
     const keySteps = wholeValues(command, args, keyspace);
     const scaled = Math.min(UNKNOWN_SCRIPT_STEPS, keySteps, (runs.steps * keySteps) / (runs.keySteps + 1));
-    const least = Math.max(SCRIPT_STEPS_MIN, UNKNOWN_SCRIPT_STEPS / (CALLS_PER_KNOWN_RUN * runs.count));
+    let calls = CALLS_GROWTH;
+    while (calls < runs.count) calls *= CALLS_GROWTH;
+    const least = Math.max(SCRIPT_STEPS_MIN, UNKNOWN_SCRIPT_STEPS / calls);
     return Math.ceil(Math.max(least, runs.steps, scaled));
   };
 }
