@@ -731,6 +731,7 @@ class Server {
       ask,
       deadlines,
       interruptions,
+      delaysBatches: true,
     });
   }
 

@@ -19,7 +19,7 @@ import {
   type ForwardedOutcome,
 } from './codec.ts';
 import { runForwarded } from './leader.ts';
-import { Forwarder, OVERDUE_MS, RPCS_MAX } from './follower.ts';
+import { Forwarder, type ForwarderOptions, OVERDUE_MS, RPCS_MAX } from './follower.ts';
 import { OLD_LEADER_MAX } from './queued-group.ts';
 import { ownShard } from './target.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -49,6 +49,7 @@ let own: Request[];
 let rpcs: Rpc[];
 let remote: FakeEngine;
 let local: Parameters<typeof ownShard>[1];
+let options: ForwarderOptions;
 let forwarder: Forwarder;
 let client: RecordingClient;
 
@@ -62,7 +63,7 @@ beforeEach(() => {
   rpcs = [];
   remote = new FakeEngine();
   client = new RecordingClient();
-  forwarder = new Forwarder({
+  options = {
     target: ownShard(
       SELF.id,
       (local = {
@@ -97,7 +98,8 @@ beforeEach(() => {
         rpcs.push({ to, body: Buffer.from(body), signal, respond, fail });
         signal.addEventListener('abort', () => fail(new RpcError('given up', true)));
       }),
-  });
+  };
+  forwarder = new Forwarder(options);
 });
 
 function command(line: string, from: Client = client): Request {
@@ -708,4 +710,21 @@ test.each([
   Object.assign(local, { versionRises, store: { format: FORMAT_OF_ALL, appliedIndex: 7 } });
   await submit(command('KVORUM.LEASE GRANT 1000'));
   expect(client.replies).toEqual([code]);
+});
+
+test('an RPC waits for the clients of the previous one, but only while their requests keep arriving', async () => {
+  forwarder = new Forwarder({ ...options, delaysBatches: true });
+  onTestFinished(() => forwarder.stop());
+  const other = new RecordingClient();
+  await submit(command('INCR a'), command('INCR a', other));
+  await run();
+  await submit(command('INCR a'));
+  expect(rpcs).toEqual([]);
+  await submit(command('INCR a', other));
+  await run();
+  expect(other.replies).toEqual([':2', ':4']);
+  await submit(command('INCR a'));
+  await pass(1);
+  await run();
+  expect(client.replies).toEqual([':1', ':3', ':5']);
 });

@@ -8,7 +8,8 @@
  * ```
  *
  * A group is in one RPC at a time, so its requests run in order. Groups that arrive meanwhile share the next
- * RPC: the higher the load, the more requests share a round trip. On a slow network, RPCs overlap.
+ * RPC: the higher the load, the more requests share a round trip. Like a batch of the leader, it briefly
+ * waits for the clients of the previous one. On a slow network, RPCs overlap.
  *
  * A response waits for all requests of its RPC, so the queues form a multilevel feedback queue, and each
  * level has RPCs of its own. A group with a request that may be slow starts at the second level. It sinks if
@@ -37,6 +38,7 @@ import { type Clock, coalesced } from '../clock.ts';
 import { exceedsPendingBytes } from '../engine/admission.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { BACKPRESSURE, NOT_LEADER, UNKNOWN } from '../engine/outcome.ts';
+import { Cohort } from '../engine/batching/cohort.ts';
 import {
   isAbandonedWrite,
   isRetry,
@@ -101,6 +103,7 @@ interface InFlightRpc {
 interface Level {
   /** The groups that are in no RPC. */
   readonly queue: Set<QueuedGroup>;
+  readonly cohort: Cohort | null;
   readonly rpcsMax: number;
   rpcs: number;
   /** When the last RPC was sent. */
@@ -115,12 +118,14 @@ export interface ForwarderOptions {
   readonly deadlines?: Deadlines;
   readonly interruptions?: Interruptions | undefined;
   readonly activity?: Activity;
+  /** Whether an RPC polls for more requests, which affects only speed: see `cohort.ts`. */
+  readonly delaysBatches?: boolean;
 }
 
 export class Forwarder implements GroupRoute {
   readonly #options: ForwarderOptions;
   readonly #groups = new Map<RequestGroup, QueuedGroup>();
-  readonly #levels = RPCS_MAX.map((rpcsMax): Level => ({ queue: new Set(), rpcsMax, rpcs: 0, sentAt: 0 }));
+  readonly #levels: readonly Level[];
   readonly #inFlight = new Set<InFlightRpc>();
   /** The groups whose outcomes wait until this node has applied the state of that leader. */
   readonly #held = new Map<QueuedGroup, NodeId>();
@@ -139,6 +144,13 @@ export class Forwarder implements GroupRoute {
 
   constructor(options: ForwarderOptions) {
     this.#options = options;
+    this.#levels = RPCS_MAX.map((rpcsMax) => ({
+      queue: new Set(),
+      cohort: options.delaysBatches === true ? new Cohort(options.clock) : null,
+      rpcsMax,
+      rpcs: 0,
+      sentAt: 0,
+    }));
     this.#flushSoon = coalesced(options.clock, this.#flush);
     this.#flushLater = coalesced(options.clock, this.#flush, OVERLAP_MS_MIN);
     this.#checkLater = coalesced(options.clock, () => this.#check(), CHECK_MS);
@@ -223,8 +235,15 @@ export class Forwarder implements GroupRoute {
     const leader = target.leader();
     if (leader === null || this.#stopped || target.localEngine?.()) return this.#flushWithoutRpc();
     for (const level of this.#levels) {
-      if (level.queue.size > 0 && this.#nextRpcAt(level) <= clock.monotonic())
+      if (level.queue.size === 0) continue;
+      const now = clock.monotonic();
+      if (this.#nextRpcAt(level) <= now) {
+        if (level.cohort?.isAwaited(level.queue.size, now) === true) {
+          this.#flushSoon();
+          continue;
+        }
         void this.#forward(leader, level);
+      }
       if (level.queue.size > 0 && this.#nextRpcAt(level) !== Infinity) this.#flushLater();
     }
   };
@@ -308,6 +327,7 @@ export class Forwarder implements GroupRoute {
       this.#acceptedAt = now;
     if (outcomes.some(hasRun) && (this.#fastest?.leader !== leader || now - at < this.#fastest.ms))
       this.#fastest = { leader, ms: now - at };
+    level.cohort?.expect(groups.length + level.queue.size);
     let retriesLater = false;
     const rest = outcomes.values();
     for (const queued of groups) {

@@ -231,7 +231,13 @@ export class Machine implements Subject, Process {
     this.store = store;
     this.driver = driver;
     this.lockWaits = program.lockWaitsOf(driver, clock);
-    this.proxy = program.proxyOf(id, driver, clock, (name) => rpcsOf(world, this, name));
+    this.proxy = program.proxyOf(
+      id,
+      driver,
+      clock,
+      (name) => rpcsOf(world, this, name),
+      this.#world.options.delaysBatches ?? true,
+    );
     for (const { id: peer } of world.machines)
       if (peer !== id) driver.onPeerFacts(peer, { host: peer, port: 1, logFormat: FORMAT_MAX, settings: '' });
     driver.connectPeers();

@@ -27,10 +27,11 @@ export function proxyOf(
   engine: Driver,
   clock: Clock,
   rpcs: (name: RpcName) => SendRpc,
+  delaysBatches: boolean,
 ): NodeProxy {
   const router = new Router(
     engine,
-    new Forwarder({ target: ownShard(id, engine), clock, ask: rpcs('forward') }),
+    new Forwarder({ target: ownShard(id, engine), clock, ask: rpcs('forward'), delaysBatches }),
   );
   const registry = new WaitRegistry({ engine, users, clock });
   new WaitRegistrar({ engine, clock, ask: rpcs('waits') }).start();
