@@ -24,7 +24,7 @@ import {
   type Skip,
 } from './catalogue.ts';
 import { type ClockReading, isAhead, nameOfReading } from './clock-readings.ts';
-import { BackupError, ColdStorageError } from './errors.ts';
+import { BackupError, ColdStorageError, NO_BACKUPS } from './errors.ts';
 import { fieldsOf, FileCheck, isCount, type ByteStream } from './file.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
 import type { BackupTarget } from './target.ts';
@@ -73,7 +73,7 @@ export class Archive {
     if (names.some((name) => listedAs(name) !== null)) archives.push(new Archive(target, null));
     if (archives.length > 0) return archives;
     throw new BackupError(
-      `${target.pathOf('')}: holds no scheduled backups; specify the --backup-to location of a node. Only verify and restore also take the output of kvorum backup, or a snapshot file`,
+      `${target.pathOf('')}: ${NO_BACKUPS}; specify the --backup-to location of a node. Only verify and restore also take the output of kvorum backup, or a snapshot file`,
     );
   }
 

@@ -3,6 +3,9 @@ export class BackupError extends Error {
   override readonly name = 'BackupError';
 }
 
+/** Part of the error for an empty location. `kvorum apply` looks for it in the output of any release. */
+export const NO_BACKUPS = 'holds no scheduled backups';
+
 /** The target did not respond, even to retries. That says nothing about the file. */
 export class OutageError extends BackupError {}
 

@@ -1,6 +1,8 @@
 /** Handles byte order marks, encodings and line ends of text files. Readers see only UTF-8. */
 import { type Cursor, UnreadableFile } from './input.ts';
 
+export { toText } from '../store/base/bytes.ts';
+
 export const LF = 0x0a;
 export const CR = 0x0d;
 /** The byte order mark in UTF-8. */
@@ -79,4 +81,12 @@ export async function lineAt(chunks: AsyncIterable<Buffer>, offset: number): Pro
 /** Returns the UTF-8 of a text as a byte string. */
 export function utf8Of(text: string): string {
   return Buffer.from(text).toString('latin1');
+}
+
+/** Converts a file to a byte string of UTF-8 without a byte order mark, with Unix line ends. */
+export function normalizedText(bytes: Buffer): string {
+  const encoding = encodingIn(bytes) ?? 'utf-8';
+  const text =
+    encoding === 'utf-8' ? bytes.toString('latin1') : utf8Of(new TextDecoder(encoding).decode(bytes));
+  return text.replaceAll(/^\xef\xbb\xbf/gm, '').replaceAll(/\r\n?/g, '\n');
 }

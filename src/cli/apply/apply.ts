@@ -26,6 +26,7 @@ import {
   checkMachines,
   checkReachable,
   isSharded,
+  rejectOutdatedFolder,
   show,
   type Statuses,
   statusesOf,
@@ -60,6 +61,7 @@ async function prepare(flags: ApplyFlags): Promise<() => Promise<void>> {
   const statuses = await statusesOf(nodes);
   checkReachable(nodes, statuses);
   const checked = await checkMachines(nodes, statuses, flags);
+  if (!flags.overwrite) rejectOutdatedFolder(source.folder, nodes);
 
   const skipped = source.nodes.filter(({ name }) => flags.skip?.includes(name));
   const members = new Members(cluster, nodes, skipped, prune);

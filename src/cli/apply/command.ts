@@ -20,7 +20,7 @@ export function applyCommand(): Command {
       '--prune',
       'remove the users, passwords, settings and voters that the folder lacks, without asking',
     )
-    .option('--overwrite', 'replace generated files that were edited, here or on the machines')
+    .option('--overwrite', 'replace generated files that were edited, or are from another copy of the folder')
     .option('--restart', 'restart all nodes, even if nothing has changed')
     .addOption(
       new Option('--skip <node>', 'leave out a machine that is down; can be repeated')

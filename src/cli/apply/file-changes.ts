@@ -1,9 +1,10 @@
 /** Describes how the files of a machine change, without showing a secret. */
 import { basename } from 'node:path';
+import { toText } from '../../formats/text.ts';
 import { DIRECTIVES } from '../../server/config/file.ts';
 import { REPLICATED_DIRECTIVES } from '../../server/config/generated.ts';
 import { RENAMED } from '../../server/config/redis-directives.ts';
-import { decoded, directivesIn, subjectOf } from '../init/directives.ts';
+import { directivesIn, subjectOf } from '../init/directives.ts';
 import type { InstallReport } from './remote.ts';
 import type { SurveyedNode } from './survey.ts';
 
@@ -19,8 +20,8 @@ export function describeChanges({ files, found }: SurveyedNode, report: InstallR
     const show = name.endsWith('.conf') ? shownDirective : shownAssignment;
     return [
       title,
-      ...before.filter((line) => !after.includes(line)).map((line) => `  - ${show(decoded(line))}`),
-      ...after.filter((line) => !before.includes(line)).map((line) => `  + ${show(decoded(line))}`),
+      ...before.filter((line) => !after.includes(line)).map((line) => `  - ${show(toText(line))}`),
+      ...after.filter((line) => !before.includes(line)).map((line) => `  + ${show(toText(line))}`),
     ];
   });
   return [...ofRelease, ...ofFiles, ...(restarts ? [found.isRunning ? 'a restart' : 'a start'] : [])];

@@ -1,6 +1,7 @@
 /** What `kvorum apply` checks and shows before it changes any node. */
 import { CommandError } from '../../common/command-error.ts';
-import { valueIn } from '../init/directives.ts';
+import { directivesIn, valueIn } from '../init/directives.ts';
+import type { Folder } from '../init/folder.ts';
 import type { StatusReply } from '../node-report.ts';
 import { say } from '../visible.ts';
 import { confirm } from './confirm.ts';
@@ -10,7 +11,7 @@ import { statusAt } from './live-cluster.ts';
 import { archiveForNewMachines, checkDowngrade, readRelease } from './release.ts';
 import { install } from './remote.ts';
 import type { CheckedInstall } from './rollout.ts';
-import type { Transition } from './stages.ts';
+import { secretsOf, type Transition } from './stages.ts';
 import type { SurveyedNode } from './survey.ts';
 
 /** The status of each node that responds, by its name. */
@@ -73,6 +74,26 @@ export async function checkMachines(
       "files on the machines have edits, which would be lost; make the same edits in the operator's folder, or pass --overwrite",
     );
   return checked;
+}
+
+/** An outdated copy of the folder would bring back users and passwords that were revoked. */
+export function rejectOutdatedFolder(folder: Folder, nodes: readonly SurveyedNode[]): void {
+  const settingsOf = (text: string | undefined): string => directivesIn(text).sort().join('\n');
+  for (const { name, files, found } of nodes) {
+    const matches = {
+      'kvorum.conf': settingsOf(found.files['kvorum.conf']) === settingsOf(files['kvorum.conf']),
+      password: found.files['password']?.trim() === files['password']?.trim(),
+      // An interrupted rotation leaves two secrets.
+      'cluster-secret': secretsOf(found.files).some((secret) => secretsOf(files).includes(secret)),
+    };
+    for (const [file, isMatch] of Object.entries(matches)) {
+      const installed = found.files[file];
+      if (!isMatch && installed !== undefined && !folder.hasGenerated(`${name}/${file}`, installed))
+        throw new CommandError(
+          `${name} got its ${file} from another copy of this folder, so this one may be outdated; use that copy, or pass --overwrite`,
+        );
+    }
+  }
 }
 
 export async function checkCredentials(

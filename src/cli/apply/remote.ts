@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { buffer, text } from 'node:stream/consumers';
 import { CommandError } from '../../common/command-error.ts';
-import { normalizedText } from '../init/directives.ts';
+import { normalizedText } from '../../formats/text.ts';
 import type { NodeFiles } from '../init/generate.ts';
 import { INSTALLED_FILES, shellWord } from '../init/templates.ts';
 

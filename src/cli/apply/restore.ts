@@ -3,6 +3,7 @@
  */
 import { posix } from 'node:path';
 import { timeText } from '../../backup/catalogue.ts';
+import { NO_BACKUPS } from '../../backup/errors.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { say } from '../visible.ts';
 import { runAsRoot } from './remote.ts';
@@ -63,7 +64,7 @@ async function copiesOn(node: SurveyedNode): Promise<Copy[]> {
     return archives.filter(({ ranges }) => ranges.length > 0).map((archive) => ({ ...archive, node }));
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
-    if (!error.message.includes('holds no scheduled backups'))
+    if (!error.message.includes(NO_BACKUPS))
       throw new CommandError(
         `${error.message}; its backups may be the newest, so repair that, or pass --skip ${node.name}`,
       );

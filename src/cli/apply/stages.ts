@@ -73,7 +73,7 @@ function hasNewIssuer(nodes: readonly SurveyedNode[]): boolean {
   );
 }
 
-function secretsOf(files: NodeFiles): string[] {
+export function secretsOf(files: NodeFiles): string[] {
   return files['cluster-secret']?.match(/\S+/g) ?? [];
 }
 

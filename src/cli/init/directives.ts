@@ -1,17 +1,5 @@
 /** Looks at the text of configuration files that are not on this machine's disk. Texts are byte strings. */
-import { encodingIn, utf8Of } from '../../formats/text.ts';
-
-/** Converts a file to UTF-8 without a byte order mark, with Unix line ends. */
-export function normalizedText(bytes: Buffer): string {
-  const encoding = encodingIn(bytes) ?? 'utf-8';
-  const text =
-    encoding === 'utf-8' ? bytes.toString('latin1') : utf8Of(new TextDecoder(encoding).decode(bytes));
-  return text.replaceAll(/^\xef\xbb\xbf/gm, '').replaceAll(/\r\n?/g, '\n');
-}
-
-export function decoded(bytes: string): string {
-  return Buffer.from(bytes, 'latin1').toString();
-}
+import { toText } from '../../formats/text.ts';
 
 /** Returns the lines that are neither empty nor comments. */
 export function directivesIn(text: string | null | undefined): string[] {
@@ -29,7 +17,7 @@ export function subjectOf(line: string): string {
 export function valueIn(text: string | null | undefined, ...names: readonly string[]): string | null {
   const line = directivesIn(text).findLast((each) => names.includes(subjectOf(each)));
   if (line === undefined) return null;
-  return decoded(line)
+  return toText(line)
     .replace(/^\S+/, '')
     .trim()
     .replace(/^(["'])(.*)\1$/, '$2');

@@ -2,15 +2,15 @@
  * The directory that `kvorum init` writes. Changes are collected in memory, so that invalid input or a
  * failure of openssl changes nothing. Contents are byte strings.
  *
- * The checksums of the generated files tell an outdated file, which is replaced, from an edited one, which
- * is kept.
+ * The checksums of all versions of the generated files tell an outdated file, which is replaced, from one
+ * that was edited or that another copy of the folder has generated.
  */
 import { hash } from 'node:crypto';
 import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { CommandError } from '../../common/command-error.ts';
 import { replaceFile } from '../../files/export.ts';
-import { normalizedText } from './directives.ts';
+import { normalizedText } from '../../formats/text.ts';
 
 const CHECKSUMS_FILE = 'checksums';
 /** These hold no secret, and are copied to programs that run as other users. */
@@ -26,14 +26,13 @@ export class Folder {
   /** `null` deletes the file. */
   readonly #pending = new Map<string, string | null>();
   /** Lines in the format of `sha256sum`. */
-  readonly #knownChecksums: Set<string>;
-  readonly #newChecksums: string[] = [];
+  readonly #checksums: Set<string>;
 
   /** `overwrites`: whether edited files are replaced too. */
   constructor(dir: string, overwrites = false) {
     this.dir = dir;
     this.#overwrites = overwrites;
-    this.#knownChecksums = new Set(this.find(CHECKSUMS_FILE)?.trim().split('\n'));
+    this.#checksums = new Set(this.find(CHECKSUMS_FILE)?.trim().split('\n'));
   }
 
   pathOf(name: string): string {
@@ -69,11 +68,9 @@ export class Folder {
 
   /** Sets a file that follows from others. Returns false if it was edited, and is kept. */
   generate(name: string, text: string | null): boolean {
-    if (text !== null) this.#newChecksums.push(checksumLine(name, text));
+    if (text !== null) this.#checksums.add(checksumLine(name, text));
     const present = this.find(name);
-    const isEdited =
-      present !== null && present !== text && !this.#knownChecksums.has(checksumLine(name, present));
-    if (isEdited && !this.#overwrites) {
+    if (present !== null && !this.hasGenerated(name, present) && !this.#overwrites) {
       this.edited.push(name);
       return false;
     }
@@ -81,22 +78,19 @@ export class Folder {
     return true;
   }
 
+  hasGenerated(name: string, text: string): boolean {
+    return this.#checksums.has(checksumLine(name, text));
+  }
+
   /** Lets {@link generate} replace the present content of a file. */
   markUnedited(name: string): void {
-    this.#knownChecksums.add(checksumLine(name, this.find(name) ?? ''));
+    this.#checksums.add(checksumLine(name, this.find(name) ?? ''));
   }
 
   async write(): Promise<void> {
-    const listOf = (lines: readonly string[]): string => `${[...new Set(lines)].join('\n')}\n`;
     // After an interruption, both versions of a file must count as unedited.
-    await this.#write(CHECKSUMS_FILE, listOf([...this.#knownChecksums, ...this.#newChecksums]));
+    await this.#write(CHECKSUMS_FILE, `${[...this.#checksums].join('\n')}\n`);
     for (const [name, text] of this.#pending) await this.#write(name, text);
-    const isOfEditedFile = (line: string): boolean => this.edited.some((name) => line.endsWith(`  ${name}`));
-    // Undoing an edit restores an earlier version.
-    await this.#write(
-      CHECKSUMS_FILE,
-      listOf([...[...this.#knownChecksums].filter(isOfEditedFile), ...this.#newChecksums]),
-    );
   }
 
   #onDisk(name: string): string | null {

@@ -4,10 +4,10 @@ import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import { messageOf } from '../../backup/errors.ts';
 import { CommandError } from '../../common/command-error.ts';
-import { utf8Of } from '../../formats/text.ts';
+import { toText, utf8Of } from '../../formats/text.ts';
 import { COPIED_FILES, digestOfFiles } from '../../server/config/generated.ts';
 import { certificatesIn, newKey, nodeCertificate, type Pair } from './certificates.ts';
-import { decoded, directivesIn } from './directives.ts';
+import { directivesIn } from './directives.ts';
 import type { Folder } from './folder.ts';
 import { checkedPlan, type Machine, type Plan } from './plan.ts';
 import {
@@ -84,7 +84,7 @@ export function derivedFiles(folder: Folder, plan: Plan, node: Machine): NodeFil
 export function digestOf(files: NodeFiles): string {
   return digestOfFiles(
     [...directivesIn(files['kvorum.conf']), ...directivesIn(files['node.conf'])],
-    COPIED_FILES.map((name) => decoded(files[name] ?? '').trim()),
+    COPIED_FILES.map((name) => toText(files[name] ?? '').trim()),
   );
 }
 

@@ -6,6 +6,7 @@
 import { existsSync, globSync } from 'node:fs';
 import { dirname, isAbsolute, relative, resolve } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
+import { toText } from '../../formats/text.ts';
 import { isAddress, pathMistake } from '../../formats/typing-mistakes.ts';
 import { splitWords } from '../../store/base/split-words.ts';
 import { type Setting as ReplicatedSetting, settings } from '../../store/replicated/settings.ts';
@@ -150,7 +151,7 @@ class FileReader implements ConfigFile {
         continue;
       }
       const name = modernName(first.toLowerCase());
-      if (name === 'dir') this.#redisDirectory = pathIn(this.#redisDirectory, decoded(words[0] ?? ''));
+      if (name === 'dir') this.#redisDirectory = pathIn(this.#redisDirectory, toText(words[0] ?? ''));
       if (name !== 'include') this.#directives.push({ place, name, words, folder: dirname(path) });
       else
         this.#attempt(`${place}: include`, () => {
@@ -169,7 +170,7 @@ class FileReader implements ConfigFile {
     const { place, name, words } = directive;
     const own = DIRECTIVES.get(RENAMED.get(name) ?? name);
     const replicated = settings.get(name);
-    const value = decoded(words.join(' '));
+    const value = toText(words.join(' '));
     const unmet = whyUnmet(name, value);
     if (unmet !== null && directive === this.#last(name)) this.unmet.push(`${place}: ${name} ${unmet}`);
     if (isIgnored(name, value)) this.ignored.set(name, value);
@@ -256,15 +257,11 @@ function single(words: readonly string[]): string {
     throw new InvalidValue('ends with a comment; move the comment to a line of its own');
   if (others.length > 0)
     throw new InvalidValue('takes one value; omit any "=", and quote a value with spaces');
-  return decoded(value);
+  return toText(value);
 }
 
 function isComment(word: string): boolean {
   return word.startsWith('#');
-}
-
-function decoded(bytes: string): string {
-  return Buffer.from(bytes, 'latin1').toString();
 }
 
 /** Leaves what is not a proper path as it is, for the parser of the setting to judge. */

@@ -3,7 +3,7 @@
  * messages name the line and never quote it.
  */
 import { readFileSync, statSync } from 'node:fs';
-import { encodingIn, utf8Of } from '../../formats/text.ts';
+import { normalizedText } from '../../formats/text.ts';
 import { InvalidValue } from './values.ts';
 
 /** The users of a file must fit into one log entry. */
@@ -20,13 +20,10 @@ export interface Line {
 
 /** Returns the lines that are neither empty nor comments. Throws an {@link InvalidValue}. */
 export function linesOf(path: string): Line[] {
-  const bytes = contentOf(path);
-  const encoding = encodingIn(bytes) ?? 'utf-8';
-  const content =
-    encoding === 'utf-8' ? bytes.toString('latin1') : utf8Of(new TextDecoder(encoding).decode(bytes));
+  const content = normalizedText(contentOf(path));
   if (content.includes('\0')) throw new InvalidValue('is not a text file; to load data, use kvorum import');
   return content
-    .split(/\r\n?|\n/)
+    .split('\n')
     .map((text, at) => ({ place: `${path}:${at + 1}`, text: text.replace(INDENT, '') }))
     .filter(({ text }) => text !== '' && !text.startsWith('#'));
 }

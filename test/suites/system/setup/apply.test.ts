@@ -125,6 +125,7 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
       'another-secret-$(id)',
       'sesame',
     ];
+    await operator.type('cp -r cluster outdated');
     operator.edit('cluster-secret', () => secrets[2]!);
     operator.edit('kvorum.conf', (text) => `${text}user "o'$(id)" on >sesame\n`);
     await operator.type('mkdir shims; ln -s cluster "Ann\'s \\$(id) cluster"');
@@ -135,6 +136,12 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     expect(await operator.redis('ACL USERS')).toBe("default\no'$(id)");
     const shown = operator.transcript + readFileSync(operator.pathOf('ssh-arguments'), 'utf8');
     for (const secret of secrets) expect(shown).not.toContain(secret.trim());
+  });
+
+  test('rejects an outdated copy of the folder', async () => {
+    await expectRejected('kvorum apply --dir outdated --prune', 'got its kvorum.conf from another copy');
+    await operator.type('cp cluster/operator/kvorum.conf outdated/operator');
+    await expectRejected('kvorum apply --dir outdated', 'got its cluster-secret from another copy');
   });
 
   test('has a script that also works alone, and keeps edits', async () => {
