@@ -30,10 +30,9 @@ import {
   totalOf,
   trailingZerosAt,
 } from './load-source.ts';
+import { MemoryEstimate } from './memory-estimate.ts';
 import { counted } from './plurals.ts';
 
-/** Memory that a key takes besides its name and value. */
-const KEY_BYTES = 128;
 /** The longest RESP line that holds a length. An error in such a line has the offset of its start. */
 const LENGTH_LINE_BYTES_MAX = 13;
 /** Maximum number of omitted items to name. */
@@ -110,7 +109,7 @@ export interface CheckedSource extends Source {
   readonly skipped: number;
   /** Whether any command for a database is loaded. */
   readonly hasData: boolean;
-  /** Estimated memory of the data, if no command replaces or deletes any. */
+  /** What the data counts as in kvorum; 0 if the target has no known limit. */
   readonly dataBytes: number;
   /** Number of bytes of an incomplete command at the end of the file, which are left out. */
   readonly torn: number;
@@ -206,16 +205,12 @@ export async function checkSource(
 ): Promise<CheckedSource> {
   const { format, parts } = source;
   const pass = new Pass(source, taking, abilities);
-  let dataBytes = 0;
-  let lastKey: string | undefined;
+  const memory = typeof abilities.freeBytes === 'number' ? new MemoryEstimate() : null;
   for (const part of parts) {
     try {
       let read = 0;
-      for await (const { args } of pass.commandsOf(part, true, advance)) {
-        const [, key = ''] = args;
-        if (key !== lastKey) dataBytes += KEY_BYTES + key.length;
-        lastKey = key;
-        for (let at = 2; at < args.length; at++) dataBytes += args[at]?.length ?? 0;
+      for await (const command of pass.commandsOf(part, true, advance)) {
+        memory?.add(command);
         if (++read % BATCH_COMMANDS_MAX === 0) await new Promise(setImmediate);
         advance(0, 1);
       }
@@ -263,7 +258,7 @@ export async function checkSource(
     firstReplaced,
     skipped,
     hasData: counts.size > 0,
-    dataBytes,
+    dataBytes: memory?.bytes ?? 0,
     torn: 0,
   };
 }

@@ -39,6 +39,7 @@ export interface ImportFlags extends TargetFlags, LiveFlags, TextOptions, Source
   readonly into?: string;
   readonly db?: string;
   readonly toDb?: string;
+  readonly allowEviction?: true;
   readonly tornEnd?: true;
 }
 

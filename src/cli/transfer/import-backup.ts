@@ -50,6 +50,7 @@ export async function importBackup(
       } finally {
         await target.close();
       }
+      await target.verify?.(true);
     });
   } catch (thrown) {
     const error = toCommandError(thrown);

@@ -94,6 +94,7 @@ export async function importFile(
     await target.close().finally(stopListening);
   }
   if (signal !== null) return exitAs(statusOf(signal));
+  await target.verify?.(true);
   await warnOfRepeatedKeys(whole, tally);
   const { format, skipped, leftOut, empty, parts } = whole;
   const encoding = parts[0]?.encoding?.toUpperCase();
@@ -122,11 +123,14 @@ async function warnOfRepeatedKeys(
 }
 
 /** Only warns: the file may replace keys, and the target may be meant to evict some. */
-function warnIfTooLarge(file: string, { dataBytes, abilities: { freeBytes = null } }: CheckedSource): void {
+function warnIfTooLarge(
+  file: string,
+  { dataBytes, abilities: { freeBytes = null, foreign } }: CheckedSource,
+): void {
   if (freeBytes === null || dataBytes <= freeBytes) return;
   const size = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
   note(
-    `warning: ${file} holds about ${size(dataBytes)} of data, and the target has memory for ${size(freeBytes)} more; ` +
+    `warning: ${file} holds about ${size(dataBytes)} of data${foreign === true ? ' as kvorum counts it' : ''}, and the target has memory for ${size(freeBytes)} more; ` +
       'unless keys are replaced, the import will stop part-way or the target will evict keys',
   );
 }

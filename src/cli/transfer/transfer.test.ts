@@ -371,13 +371,13 @@ test('a batch that is rejected as a whole fails the import', async () => {
 });
 
 test('an import that does not fit warns before its first write, and names the remedy for OOM', async () => {
-  const commands = file('c.resp', `SET a ${'x'.repeat(1000)}\n`);
+  const commands = file('c.resp', `RPUSH a ${'x '.repeat(600)}\n`);
   const run = async (): Promise<Reply[]> => {
     expect(said.join()).toMatch(/^warning: .* and the target has memory for /);
     return [new ReplyError('OOM full')];
   };
   const options = { format: null, database: null, lossy: false, tornEnd: false };
-  const inspect = async (): Promise<TargetCapabilities> => ({ ...STORE_CAPABILITIES, freeBytes: 1000 });
+  const inspect = async (): Promise<TargetCapabilities> => ({ ...STORE_CAPABILITIES, freeBytes: 30_000 });
   await expect(
     importFile(commands, options, async () => ({ run, close: async () => {} }), inspect),
   ).rejects.toThrow(/OOM full \(free memory/);

@@ -21,6 +21,7 @@ import { note } from '../visible.ts';
 import { readFlag, readPath } from '../../server/config/values.ts';
 import { abilitiesOf } from '../../transfer/cluster/abilities.ts';
 import { ClusterLink } from '../../transfer/cluster/cluster-link.ts';
+import { EvictionCheck } from '../../transfer/cluster/eviction-check.ts';
 import { Directory } from './directory.ts';
 import { exportFile, JSON_NEEDS_FILE } from './export.ts';
 import type { CompareFlags, ExportFlags, ImportFlags, LiveFlags } from './flags.ts';
@@ -117,17 +118,28 @@ async function runImport(run: Import, flags: ImportFlags): Promise<void> {
   const target = await serverOf(flags, '--to', flags.to);
   // Checking a large file may take so long that an idle connection is closed, so the import opens a new one.
   const asked: ClusterLink[] = [];
-  try {
-    await run(
-      toDatabase ?? target.database ?? null,
-      async ({ bySlot = false }) =>
-        SessionWriter.open(await ClusterLink.to(target.addresses[0], target), bySlot),
-      async () => {
-        const link = await ClusterLink.to(target.addresses[0], target);
-        asked.push(link);
-        return abilitiesOf(link);
+  const openLink = async (): Promise<ClusterLink> => {
+    const link = await ClusterLink.to(target.addresses[0], target);
+    asked.push(link);
+    return link;
+  };
+  const connect = async ({ bySlot = false }: TargetCapabilities): Promise<ImportTarget> => {
+    const check = flags.allowEviction ? null : await EvictionCheck.start(await openLink());
+    const writer = await SessionWriter.open(await openLink(), bySlot);
+    return {
+      run: (commands) => writer.run(commands),
+      close: () => writer.close(),
+      async verify(isLast) {
+        await check?.verify(isLast);
+        if (isLast && check?.isIncomplete)
+          note(
+            'warning: the target may have evicted keys; a node has failed or rejects INFO, so that was not checked',
+          );
       },
-    );
+    };
+  };
+  try {
+    await run(toDatabase ?? target.database ?? null, connect, async () => abilitiesOf(await openLink()));
   } finally {
     for (const link of asked) await link.close();
   }

@@ -27,6 +27,7 @@ export class Steps {
 
   async run(commands: readonly ReadCommand[]): Promise<readonly Reply[] | null> {
     if (this.#awaitingReply) throw new CommandError('the target has not replied to the last batch');
+    await this.#target.verify?.(false);
     const step: Command[] = [];
     let selected = this.#hasSelected ? null : 0;
     const places = commands.map(({ args, database }) => {

@@ -9,6 +9,8 @@ export interface ImportTarget {
    * known.
    */
   run(commands: readonly (readonly string[])[]): Promise<readonly Reply[] | null>;
+  /** Rejects if the target has dropped data. Call before each batch, and after the target is closed. */
+  verify?(isLast: boolean): Promise<void>;
   /** Closes the target. All commands that ran are then as durable as the target makes them. */
   close(): Promise<void>;
 }
