@@ -69,6 +69,7 @@ export class Backups {
       clockTime: () => driver.clockTime(),
       upToDate,
     });
+    driver.pacer.isHeld = this.#copies.holdsEntries;
     if (this.#target === null) return;
     this.#schedule = new BackupSchedule({
       ...parts,

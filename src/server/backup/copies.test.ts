@@ -2,7 +2,7 @@ import { buffer } from 'node:stream/consumers';
 import { expect, test } from 'vitest';
 import { decodeFile, FileCheck } from '../../backup/file.ts';
 import { Harness, restored } from '../../store/testing/harness.ts';
-import { Copies, COPIES_MAX, STALL_MS_MAX } from './copies.ts';
+import { Copies, COPIES_MAX, HOLD_MS_MAX, STALL_MS_MAX } from './copies.ts';
 
 function node(round: (harness: Harness) => boolean = () => true): {
   harness: Harness;
@@ -65,20 +65,30 @@ test('a stalled reader gets an error instead of a truncated file', async () => {
 test.each([
   ['overwritten', ['MSET', ...Array.from({ length: 100 }, (_, key) => [`${key}`, 'new']).flat()]],
   ['flushed', ['FLUSHALL']],
-])(
-  'a backup is aborted before the old values that it retains for %s keys fill the memory',
-  async (_how, command) => {
-    const { harness, copies, pass } = node();
-    await copies.backup(async ({ signal }) => {
-      harness.run('SET', '0', 'new');
-      pass(100);
-      expect(signal.aborted).toBe(false);
-      harness.run(...command);
-      pass(100);
-      expect(String(signal.reason)).toContain('fill the memory');
-    });
-  },
-);
+])('entries wait only briefly for an unread backup whose %s keys fill the memory', async (_how, command) => {
+  const { harness, copies, pass } = node();
+  await copies.backup(async ({ signal }) => {
+    harness.run('SET', '0', 'new');
+    pass(100);
+    expect(signal.aborted).toBe(false);
+    harness.run(...command);
+    expect(copies.holdsEntries()).toBe(true);
+    pass(HOLD_MS_MAX + 1);
+    expect(copies.holdsEntries()).toBe(false);
+    expect(String(signal.reason)).toContain('fill the memory');
+  });
+});
+
+test('entries wait until a backup has sent the old values that fill the memory', async () => {
+  const { harness, copies, pass } = node();
+  await copies.backup(async ({ pieces }) => {
+    for (let key = 0; key < 100; key++) harness.run('SET', `${key}`, 'new');
+    pass(100);
+    expect(copies.holdsEntries()).toBe(true);
+    await buffer(pieces);
+    expect(copies.holdsEntries()).toBe(false);
+  });
+});
 
 test('a backup is aborted when a snapshot from the leader replaces the data', async () => {
   const { harness, copies, pass } = node();

@@ -4,7 +4,9 @@
  * A copy starts after a ReadIndex round, so it contains every previously acknowledged write, even on a
  * follower. It is read from memory, so it needs no disk space and delays neither snapshots nor log
  * compaction. Its cost is copy-on-write: the old values of keys that change before they are copied must be
- * retained. A copy is therefore aborted if its reader stalls, if it takes too long, or if memory runs low.
+ * retained. While they fill their share of the memory, the node applies no entry, which slows writes down to
+ * the pace of the copy. It is aborted if one such pause or the whole copy takes too long, or if its reader
+ * stalls.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { isAhead } from '../../backup/clock-readings.ts';
@@ -23,6 +25,8 @@ import { HEADROOM_BYTES } from '../../memory/headroom.ts';
 export const COPIES_MAX = 2;
 /** A copy is aborted if its reader consumes nothing for this long. */
 export const STALL_MS_MAX = 120_000;
+/** The longest time for which entries wait for a copy. Clients notice that as latency. */
+export const HOLD_MS_MAX = 2000;
 const COPY_MS_MAX = 6 * 3_600_000;
 /**
  * The fraction of the heap that retained values may always use. Without it, a full node could not be backed
@@ -34,6 +38,8 @@ const HELD_SHARE_MIN: number = HEADROOM_BYTES === 0 ? 0.05 : 0.1;
  * estimated size.
  */
 const ALIVE_SHARE_MAX = 0.85;
+/** Copies share their allowance with each other, a snapshot and a digest, but each gets this fraction. */
+const OWN_SHARE_MIN = 1 / 4;
 const CHECK_INTERVAL_MS = 100;
 /**
  * While clients are writing, a copy alternates between work and pauses. Each slice of work lasts this
@@ -81,6 +87,7 @@ export interface CopiesOptions {
 
 export class Copies {
   readonly #options: CopiesOptions;
+  readonly #open = new Set<CopyProgress>();
   #clientCopies = 0;
   #stopped = false;
 
@@ -109,6 +116,14 @@ export class Copies {
     };
     return this.#counted(() => this.#copy(freeze, read));
   }
+
+  /** Call after each entry, and apply no further one until this returns false. */
+  readonly holdsEntries = (): boolean => {
+    if (this.#open.size === 0) return false;
+    let holds = false;
+    for (const use of this.#open) holds = this.#measure(use) > 1 || holds;
+    return holds;
+  };
 
   /** Aborts all copies. */
   stop(): void {
@@ -152,24 +167,37 @@ export class Copies {
     const frozen = freeze(store);
     const end = new AbortController();
     const { signal } = end;
-    const use: CopyProgress = { startedAt: clock.monotonic(), readAt: clock.monotonic(), hurries: false };
+    const use: CopyProgress = {
+      frozen,
+      startedAt: clock.monotonic(),
+      readAt: clock.monotonic(),
+      hurries: false,
+      holdsSince: null,
+    };
+    this.#open.add(use);
     const stopChecking = clock.every(CHECK_INTERVAL_MS, () => {
-      const share = this.#allowanceUsed(frozen);
-      use.hurries = share > 0.5;
-      const reason = this.#abortReason(use, share);
+      const reason = this.#abortReason(use, this.#measure(use));
       if (reason !== null) end.abort(new BackupError(`the backup was aborted: ${reason}`));
     });
     signal.addEventListener('abort', () => {
       stopChecking();
+      this.#open.delete(use);
       frozen.close();
     });
     try {
-      return await read({ header, pieces: this.#throttled(frozen, use, signal), signal });
+      return await read({ header, pieces: this.#throttled(use, signal), signal });
     } catch (error) {
       throw signal.aborted ? (signal.reason as Error) : error;
     } finally {
       end.abort();
     }
+  }
+
+  #measure(use: CopyProgress): number {
+    const share = this.#allowanceUsed(use.frozen);
+    use.hurries = share > 0.5;
+    use.holdsSince = share > 1 ? (use.holdsSince ?? this.#options.clock.monotonic()) : null;
+    return share;
   }
 
   /**
@@ -181,17 +209,19 @@ export class Copies {
     const { bytes, aliveBytes } = heap();
     const held = frozen.heldBytes();
     if (held > 0 && aliveBytes > bytes * ALIVE_SHARE_MAX) return Infinity;
-    return held / Math.max(bytes * HELD_SHARE_MIN, bytes * ALIVE_MAX - Math.max(aliveBytes, store.bytes));
+    const allowance = Math.max(bytes * HELD_SHARE_MIN, bytes * ALIVE_MAX - Math.max(aliveBytes, store.bytes));
+    const heldByOthers = store.databases.all.reduce((sum, { heldBytes }) => sum + heldBytes, -held);
+    return held / Math.max(allowance - heldByOthers, allowance * OWN_SHARE_MIN);
   }
 
-  #abortReason({ startedAt, readAt }: CopyProgress, allowanceUsed: number): string | null {
+  #abortReason({ startedAt, readAt, holdsSince }: CopyProgress, allowanceUsed: number): string | null {
     const { clock, store } = this.#options;
     if (this.#stopped) return 'the node is shutting down';
     if (store.isEmptied) return 'the node has fallen behind and is restoring the snapshot of the leader';
     if (clock.monotonic() - readAt > STALL_MS_MAX)
       return `its reader consumed nothing for ${STALL_MS_MAX / 1000} s`;
     if (clock.monotonic() - startedAt > COPY_MS_MAX) return `it took more than ${COPY_MS_MAX / 1000} s`;
-    if (allowanceUsed > 1)
+    if (allowanceUsed === Infinity || clock.monotonic() - (holdsSince ?? Infinity) > HOLD_MS_MAX)
       return 'the old values of changed keys fill the memory; read faster, or give the node more --memory';
     return null;
   }
@@ -199,18 +229,14 @@ export class Copies {
   /**
    * Yields the copy's chunks. While clients are writing, it throttles itself to leave them most of the time.
    */
-  async *#throttled(
-    frozen: Frozen,
-    use: CopyProgress,
-    signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array, void, void> {
+  async *#throttled(use: CopyProgress, signal: AbortSignal): AsyncGenerator<Uint8Array, void, void> {
     const { store, clock } = this.#options;
     let [index, busyUntil, creditMs] = [store.appliedIndex, 0, 0];
     for (;;) {
       // A closed view is indistinguishable from one that was read to the end, so check for an abort first.
       signal.throwIfAborted();
       use.readAt = clock.monotonic();
-      const slice = frozen.next();
+      const slice = use.frozen.next();
       if (slice === null) return;
       creditMs -= clock.monotonic() - use.readAt;
       yield slice;
@@ -232,7 +258,10 @@ function heapNow(store: StateMachine): { bytes: number; aliveBytes: number } {
 
 /** The progress of one copy. Times are on the monotonic clock. */
 interface CopyProgress {
+  readonly frozen: Frozen;
   readonly startedAt: number;
+  /** Null while the retained values are within their allowance. */
+  holdsSince: number | null;
   readAt: number;
   /** Whether memory is running low, in which case the copy is not throttled. */
   hurries: boolean;

@@ -112,7 +112,7 @@ export class Driver implements Engine {
   readonly #changes = new PendingChanges();
   readonly #fitCheck: FitCheck;
   readonly #ticker: Ticker;
-  readonly #pacer: ApplyPacer;
+  readonly pacer: ApplyPacer;
   readonly #events: Plain<Event>[] = [];
   #stepping = false;
   #stopped = false;
@@ -142,7 +142,7 @@ export class Driver implements Engine {
     const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
     this.#node = openNode({ id, heartbeatMs, electionMs, seed }, options.recovered, clock.monotonic());
     this.#ticker = new Ticker(this.#node, clock, () => this.#tick());
-    this.#pacer = new ApplyPacer(clock, () => this.#step({ type: 'applyMore' }));
+    this.pacer = new ApplyPacer(clock, () => this.#step({ type: 'applyMore' }));
     this.#recovering = this.#node.recovering;
     this.#rescue = new Rescue(this.#node, logger, options.crashes);
     this.isStuck = this.#rescue.stuck !== null;
@@ -738,7 +738,7 @@ export class Driver implements Engine {
         this.#applyNext(effect.entry, effect.hasMore);
         break;
       case 'commitAnnounced':
-        this.#pacer.commitAnnounced();
+        this.pacer.commitAnnounced();
         break;
       case 'proposed':
         if (effect.id === SKIP_PROPOSAL) this.#skipCommand.onProposal(effect);
@@ -849,7 +849,7 @@ export class Driver implements Engine {
     this.activity.stalls.addEntry(entry.index, ms);
     this.snapshotter.applied(entry.payload.length, ms);
     this.snapshotter.takeIfDue();
-    const next = this.#pacer.applied(ms, hasMore, this.#node.lagging.has(this.id));
+    const next = this.pacer.applied(ms, hasMore, this.#node.lagging.has(this.id));
     // Any other event would let the core apply another entry, or hold the time of this one against its peers.
     if (next !== null) this.#events.unshift(next);
   }

@@ -52,6 +52,8 @@ const KEYSPACE_BYTES: number = 192 * 1024;
 export interface View {
   /** Bytes of off-heap memory that only this view still needs. */
   readonly packedBytes: number;
+  /** Estimated memory of all its old values. */
+  readonly heldBytes: number;
   /** Called before an existing key changes. */
   beforeChange(entry: Entry, hash: number): void;
   /** Called before a write creates a key. */
@@ -201,6 +203,11 @@ export class Keyspace {
   /** Bytes of the off-heap cells in use, including those that open point-in-time views keep alive. */
   get packedBytes(): number {
     return this.#views.reduce((sum, view) => sum + view.packedBytes, this.#table.packed?.used ?? 0);
+  }
+
+  /** Estimated memory of the old values of all open views. */
+  get heldBytes(): number {
+    return this.#views.reduce((sum, view) => sum + view.heldBytes, 0);
   }
 
   /** Whether a snapshot, a digest or a backup may be keeping old values alive. */
