@@ -79,6 +79,19 @@ test('after a pause, the disk is stuck only if the write still does not complete
   expect(isDiskStuck(trio.node('b'))).toBe(true);
 });
 
+test('a write that waits for space is stuck only when the snapshot stops advancing', () => {
+  const trio = Trio.ledBy('a');
+  trio.slowDisks.add(asNodeId('a'));
+  trio.propose('a', 'x');
+  for (let count = 0; count < 6; count++) {
+    trio.pass(ELECTION_MS / 2);
+    trio.feed('a', { type: 'tick', diskLow: false, diskProgressed: true });
+  }
+  expect(leaders(trio)).toBe('aaa');
+  trio.pass(2 * ELECTION_MS);
+  expect(trio.node('a').resignation).toBe('disk');
+});
+
 test('a leader that is short of CPU blames its disk only after the expected stall', () => {
   const trio = announce(Trio.ledBy('a'), STALL_MS, 'a');
   trio.slowDisks.add(asNodeId('a'));

@@ -248,6 +248,8 @@ function dispatch(node: Node, event: Event): void {
   switch (event.type) {
     case 'tick':
       node.diskLow = event.diskLow;
+      if (event.diskProgressed === true && node.persist.inFlight !== null)
+        node.persist.inFlight.since = node.now;
       onTick(node);
       compactUnneeded(node);
       break;

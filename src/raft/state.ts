@@ -279,7 +279,7 @@ export interface PersistState {
     through: Index;
     readonly hardState: HardState;
     readonly snapshot: SnapshotMeta | null;
-    readonly since: number;
+    since: number;
     /** Size of the entries. */
     readonly bytes: number;
   } | null;

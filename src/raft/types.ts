@@ -308,7 +308,8 @@ interface EventBase {
  * Everything that can happen to a node.
  *
  * - `tick`: time has passed; expected several times per heartbeat interval. `diskLow`: disk space is running
- *   out, so a leader rejects proposals.
+ *   out, so a leader rejects proposals. `diskProgressed`: the write in flight waits for space, and the work
+ *   that frees it has advanced, so the disk is not stuck.
  * - `fitness`: the unhealthy members, which have a disk, memory or clock problem and should not lead while
  *   another member can. May include this node. Valid until the next `fitness` event.
  * - `stallExpected`: how long a member that is short of CPU may be silent; 0 if it has enough. See `busy.ts`.
@@ -341,7 +342,7 @@ interface EventBase {
  */
 export type Event = EventBase &
   (
-    | { readonly type: 'tick'; readonly diskLow: boolean }
+    | { readonly type: 'tick'; readonly diskLow: boolean; readonly diskProgressed?: boolean }
     /** `lagging`: the members that lag in applying entries. */
     | {
         readonly type: 'fitness';

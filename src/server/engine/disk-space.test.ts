@@ -155,3 +155,18 @@ test('stopping abandons a write that waits for space', async () => {
   expect(retries).toEqual([]);
   expect(looks).toEqual([]);
 });
+
+test('a write that waits for a snapshot reports progress only while the snapshot advances', async () => {
+  await space.budget.measure(0);
+  const reservation = space.budget.beginSnapshot();
+  const waiting = space.makeRoom(10 * SEGMENT_BYTES);
+  for (const bytes of [1, 0, 1]) {
+    await new Promise(setImmediate);
+    reservation.writtenBytes += bytes;
+    retries.shift()!();
+    await new Promise(setImmediate);
+    expect(space.takeProgress()).toBe(bytes > 0);
+  }
+  space.stop();
+  await waiting;
+});

@@ -42,6 +42,7 @@ export class DiskSpace {
   /** Whether the last check found less than `neededBytes`. */
   #belowThreshold = false;
   #outage = false;
+  #hasProgressed = false;
   #checking: Promise<void> | null = null;
   #stopped = false;
   /** Why the last check failed; logged once and not every second. */
@@ -139,11 +140,25 @@ export class DiskSpace {
    */
   async makeRoom(bytes: number): Promise<void> {
     await this.#checking;
-    for (;;) {
+    for (let before = this.#progress; ; ) {
       if (this.budget.needsMeasurement(bytes) || this.#awaitsApply(bytes)) await this.#check(bytes);
       if (this.#stopped || !(this.budget.throttles(bytes) || this.#awaitsApply(bytes))) return;
       await this.#pause(THROTTLE_MS);
+      this.#hasProgressed ||= this.#progress !== before;
+      before = this.#progress;
     }
+  }
+
+  /** Changes with the work that {@link makeRoom} waits for. */
+  get #progress(): number {
+    return this.budget.reservation?.writtenBytes ?? this.#options.node.appliedIndex;
+  }
+
+  /** Whether a write has waited for room since the last call, and that work has advanced meanwhile. */
+  takeProgress(): boolean {
+    const hasProgressed = this.#hasProgressed;
+    this.#hasProgressed = false;
+    return hasProgressed;
   }
 
   /** Whether space is short because the log is ahead of the store: a snapshot frees only applied entries. */

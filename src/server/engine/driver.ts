@@ -335,7 +335,11 @@ export class Driver implements Engine {
     this.#memberHealth.update();
     this.#updateFitness();
     this.diskSpace.isQuorumLow = this.leading && this.#memberHealth.quorumLacksSpace();
-    this.#step({ type: 'tick', diskLow: this.diskSpace.acceptedWrites !== 'all' });
+    this.#step({
+      type: 'tick',
+      diskLow: this.diskSpace.acceptedWrites !== 'all',
+      diskProgressed: this.diskSpace.takeProgress(),
+    });
     this.#startCatchUpRead();
   }
 
