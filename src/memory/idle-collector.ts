@@ -46,6 +46,13 @@ interface Data {
   readonly packedBytes: number;
 }
 
+let isRequested = false;
+
+/** Call after releasing much memory that does not count as data. */
+export function collectWhenNextIdle(): void {
+  isRequested = true;
+}
+
 /** Runs until the returned timer is cleared. */
 export function collectWhenIdle(data: Data): NodeJS.Timeout {
   let cpu = process.cpuUsage();
@@ -77,10 +84,11 @@ export function collectWhenIdle(data: Data): NodeJS.Timeout {
     if (deleted >= DELETED_BYTES_MIN) {
       residentExpected = resident - deleted / 2;
       attempts = 0;
-    } else if (resident - residentMin < grownMin && data.bytes - dataMin < ADDED_BYTES_MIN) {
+    } else if (!isRequested && resident - residentMin < grownMin && data.bytes - dataMin < ADDED_BYTES_MIN) {
       checksToSkip -= 1;
       if (residentExpected === Infinity || checksToSkip > 0) return;
     }
+    isRequested = false;
     attempts += 1;
     checksToSkip = 2 ** attempts;
     if (data.bytes - data.packedBytes <= PAUSE_BYTES_MAX || heapUse().used <= PAUSE_HEAP_BYTES_MAX)

@@ -104,6 +104,7 @@ import { deferDuringBursts, listen } from './http/listen.ts';
 import { AcceptBursts } from './sockets/accept-bursts.ts';
 import { NodeTls } from './tls/node-tls.ts';
 import type { History } from './watch/history.ts';
+import { Retention } from './watch/retention.ts';
 import { allocating, limitGarbage } from '../memory/garbage.ts';
 import { meter } from '../store/base/meter.ts';
 import { type HostPort, httpUrlOf } from './addresses.ts';
@@ -221,8 +222,7 @@ class Server {
   #wal: Wal | null = null;
   #notes: Notes | null = null;
   #foundAsLeaderAt = -Infinity;
-  #hadWatchers = false;
-  #history: History | null = null;
+  #retention: Retention | null = null;
   #driver: Driver | null = null;
   #forwarder: Forwarder | null = null;
   #stopRegistrar: (() => void) | null = null;
@@ -321,11 +321,7 @@ class Server {
     meter.onStepLimit = driver.activity.stopped;
     this.#users.attach(driver);
     this.#fileMonitor?.attach(driver);
-    this.#history = api.attach(driver, store, wal.identity.clusterId);
-    this.#history.onWatched = () => notes.noteWatcher();
-    // Existing data without the note may have watchers, which need the changes that the log replays.
-    this.#hadWatchers = notes.isWatched ?? beginning === null;
-    if (this.#hadWatchers) this.#history.grow();
+    this.#retainChanges(api.attach(driver, store, wal.identity.clusterId), notes, beginning === null);
     const forwarder = (this.#forwarder = this.#newForwarder(driver, transport));
     const router = (this.#router = new Router(driver, forwarder));
     replicateScriptUses(driver, router, systemClock);
@@ -416,6 +412,7 @@ class Server {
       () => this.#driver?.stop(),
       () => this.#transport?.close(),
       () => this.#http.close(),
+      () => this.#retention?.stop(),
       () => this.#tls?.stop(),
       () => this.#fileMonitor?.stop(),
       () => this.#backups.stop(),
@@ -446,9 +443,21 @@ class Server {
     await transfer();
   }
 
+  #retainChanges(history: History, notes: Notes, hasData: boolean): void {
+    const retention = (this.#retention = new Retention({
+      history,
+      clock: systemClock,
+      save: (until) => notes.noteWatchedUntil(until),
+      onEnded: collectWhenNextIdle,
+    }));
+    history.onUse = (use) => retention.onUse(use);
+    // Existing data without the note may have watchers, which need the changes that the log replays.
+    retention.extend((notes.watchedUntil ?? (hasData ? Infinity : 0)) - systemClock.wall());
+  }
+
   async #prepareRestart(deadline: number): Promise<void> {
     // After all nodes have restarted, watchers can resume only from the changes that they have replayed.
-    if (this.#hadWatchers || this.#notes?.isWatched === true) return;
+    if (this.#retention?.isActive === true) return;
     await this.#driver?.prepareRestart(deadline - systemClock.monotonic());
   }
 
@@ -473,12 +482,10 @@ class Server {
         open: (index, checksum, offset) =>
           this.#driver?.snapshotter.pieces({ index, checksum }, offset) ?? null,
       },
-      condition: () => driver().condition(this.#notes?.isWatched),
+      condition: () => driver().condition(this.#retention?.report),
       onCondition: (from, condition) => {
-        const isWatched = driver().onCondition(from, condition)?.isWatched;
-        // A member of an older release does not tell whether it has watchers.
-        if (isWatched === undefined) this.#history?.grow();
-        else if (isWatched) this.#history?.markWatched();
+        const report = driver().onCondition(from, condition);
+        if (report !== undefined) this.#retention?.onReport(report);
       },
       onMessage: (from, message) => driver().onMessage(from, message),
       onPeerDown: (peer) => {

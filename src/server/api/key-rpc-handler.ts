@@ -91,7 +91,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
         result: await inOrder(() => (order.isBuilt ? share(() => findKeyOfCursor(rpc.cursor, order)) : null)),
       };
     case 'page': {
-      history.markWatched();
+      history.markUsed('listing');
       await awaitUnlocked(slotOfPrefix(rpc.prefix));
       const find = (): ShardResult<PagePart> | null => {
         const { slots, found } = share(() => partOfPage(services, rpc));
@@ -105,7 +105,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     case 'moment': {
       const { after, exact, prefix = '', previous = false } = rpc;
       if (after === null) await awaitUnlocked(exact ? keySlot(prefix) : slotOfPrefix(prefix));
-      history.markWatched();
+      history.markUsed('watch');
       if (previous) history.wantPrevious();
       const find = (): string | null => {
         if (after === null) return eventIdOf(clusterId, store.appliedIndex);

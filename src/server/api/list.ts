@@ -138,7 +138,7 @@ function pageOf(caller: Caller, keys: Keys): ResponseChunk | null {
     },
   );
   if (end === 'sorting') return null;
-  keys.history.markWatched();
+  keys.history.markUsed('listing');
   return endPage(page, end && cursorBetween(...end), eventIdOf(clusterId, store.appliedIndex));
 }
 

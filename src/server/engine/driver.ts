@@ -451,13 +451,14 @@ export class Driver implements Engine {
   }
 
   /** Returns the health report that this node sends to its peers. */
-  condition(isWatched = false): Uint8Array {
+  condition(retention?: Pick<HealthReport, 'isWatched' | 'retainsMs'>): Uint8Array {
     return this.#memberHealth.condition({
       stallMs: expectedStallMs(this.#node, this.id),
       apply: this.#healing.report,
       overdue: this.#lag.overdue,
       preference: this.#preferredLeader.report,
-      isWatched,
+      isWatched: false,
+      ...retention,
     });
   }
 

@@ -21,8 +21,9 @@ export interface HealthReport {
   readonly overdue?: readonly AgedIndex[] | undefined;
   /** Missing from older releases, and if the node has neither a priority nor a choice to report. */
   readonly preference?: Preference | undefined;
-  /** See `Notes.isWatched`. Missing from older releases. */
+  /** See `watch/retention.ts`. Older releases send only `isWatched`, or neither. */
   readonly isWatched?: boolean | undefined;
+  readonly retainsMs?: number | undefined;
 }
 
 /** Some member had applied `index` this long before the report. */
@@ -69,10 +70,8 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
   } catch {
     return null;
   }
-  const { time, trouble, syncMs, stallMs, apply, overdue, preference, isWatched } = (fields ?? {}) as Record<
-    keyof HealthReport,
-    unknown
-  >;
+  const { time, trouble, syncMs, stallMs, apply, overdue, preference, isWatched, retainsMs } = (fields ??
+    {}) as Record<keyof HealthReport, unknown>;
   if (typeof time !== 'number' || !Number.isSafeInteger(time) || time < 0) return null;
   return {
     time,
@@ -83,6 +82,7 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
     ...(Array.isArray(overdue) && overdue.every(isAgedIndex) && { overdue }),
     ...(isPreference(preference) && { preference }),
     ...(typeof isWatched === 'boolean' && { isWatched }),
+    ...(typeof retainsMs === 'number' && { retainsMs }),
   };
 }
 

@@ -21,14 +21,14 @@ test('the latest values survive a restart, except for the addresses of former me
   await notes.saved();
   const second = await Notes.open(directory);
   expect([second.clientAddress(n1), second.beginsAt]).toEqual([{ host: 'a', port: 1 }, 5]);
-  expect(second.isWatched).toBe(false);
-  second.noteWatcher();
+  expect(second.watchedUntil).toBe(0);
+  second.noteWatchedUntil(7);
   second.beginsAt = null;
   second.noteClientAddress(n3, { host: 'c', port: 3 }, [n2, n3]);
   await second.saved();
   const third = await Notes.open(directory);
   expect([n1, n2, n3].map((id) => third.clientAddress(id)?.host)).toEqual([undefined, 'b', 'c']);
-  expect([third.beginsAt, third.isWatched]).toEqual([null, true]);
+  expect([third.beginsAt, third.watchedUntil]).toEqual([null, 7]);
   expect(readdirSync(directory)).toEqual(['notes.json']);
 });
 

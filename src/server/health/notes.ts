@@ -16,23 +16,23 @@ const FILE = 'notes.json';
 interface Content {
   readonly clients: Readonly<Record<string, ClientAddress>>;
   readonly beginsAt: number | null;
-  readonly isWatched: boolean | undefined;
+  readonly watchedUntil: number | undefined;
 }
 
 export class Notes {
   readonly #path: string;
   readonly #clients: Map<string, ClientAddress>;
   #beginsAt: number | null;
-  #isWatched: boolean | undefined;
+  #watchedUntil: number | undefined;
   /** The latest write. At most one write is queued after the one in progress. */
   #writing: Promise<void> = Promise.resolve();
   #isWriteQueued = false;
 
-  private constructor(directory: string, { clients, beginsAt, isWatched }: Content) {
+  private constructor(directory: string, { clients, beginsAt, watchedUntil }: Content) {
     this.#path = join(directory, FILE);
     this.#clients = new Map(Object.entries(clients));
     this.#beginsAt = beginsAt;
-    this.#isWatched = isWatched;
+    this.#watchedUntil = watchedUntil;
   }
 
   static async open(directory: string): Promise<Notes> {
@@ -67,16 +67,15 @@ export class Notes {
   }
 
   /**
-   * Whether any member has had a watcher, which may resume on this node: see `watch/history.ts`. Undefined if
-   * the file was missing, or is from an older release.
+   * Until when a watcher may resume on this node, in ms since 1970: see `watch/retention.ts`. Undefined if
+   * the file was missing, or is from an older release that may have had watchers.
    */
-  get isWatched(): boolean | undefined {
-    return this.#isWatched;
+  get watchedUntil(): number | undefined {
+    return this.#watchedUntil;
   }
 
-  noteWatcher(): void {
-    if (this.#isWatched === true) return;
-    this.#isWatched = true;
+  noteWatchedUntil(time: number): void {
+    this.#watchedUntil = time;
     this.#write();
   }
 
@@ -93,7 +92,7 @@ export class Notes {
       const content: Content = {
         clients: Object.fromEntries(this.#clients),
         beginsAt: this.#beginsAt,
-        isWatched: this.#isWatched ?? false,
+        watchedUntil: this.#watchedUntil ?? 0,
       };
       try {
         await writeFile(`${this.#path}.tmp`, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
@@ -109,7 +108,12 @@ export class Notes {
 function contentOf(text: string): Content {
   const clients: Record<string, ClientAddress> = {};
   try {
-    const { clients: given, beginsAt, isWatched } = JSON.parse(text) as Record<string, unknown>;
+    const {
+      clients: given,
+      beginsAt,
+      isWatched,
+      watchedUntil = isWatched === false ? 0 : null,
+    } = JSON.parse(text) as Record<string, unknown>;
     for (const [id, value] of Object.entries(given ?? {})) {
       const { host, port, ...optional } = (value ?? {}) as Record<string, unknown>;
       const ports = Object.entries(optional).filter(([, number]) => typeof number === 'number');
@@ -119,9 +123,9 @@ function contentOf(text: string): Content {
     return {
       clients,
       beginsAt: typeof beginsAt === 'number' ? beginsAt : null,
-      isWatched: typeof isWatched === 'boolean' ? isWatched : undefined,
+      watchedUntil: typeof watchedUntil === 'number' ? watchedUntil : undefined,
     };
   } catch {
-    return { clients: {}, beginsAt: null, isWatched: undefined };
+    return { clients: {}, beginsAt: null, watchedUntil: undefined };
   }
 }

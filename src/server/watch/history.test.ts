@@ -32,7 +32,7 @@ test('the untouched part of the buffers shrinks only as changes are retained', (
   fill();
   const unwatched = history.untouchedBytes;
   expect(unwatched).toBeGreaterThan(bytes - UNWATCHED_BYTES);
-  history.markWatched();
+  history.grow();
   expect(history.untouchedBytes).toBe(unwatched);
   fill();
   expect(history.untouchedBytes).toBeLessThan(unwatched - (bytes - UNWATCHED_BYTES));
@@ -53,7 +53,7 @@ test.each([0, 8192, 12_000])(
     };
     write(0, before);
     expect(history.end - history.start).toBe(Math.min(before, 8192));
-    history.markWatched();
+    history.grow();
     write(before, before + 17_000);
     expect(history.end - history.start).toBe(16_384);
     const wrong = [];
@@ -70,13 +70,44 @@ test('a first watcher loses no previous value while their ring fills up and grow
   const harness = new Harness();
   const history = new History(harness.store, 2 * UNWATCHED_BYTES);
   new StoreEvents(harness.store).watch(history);
-  history.markWatched();
+  history.grow();
   history.wantPrevious();
   for (let count = 0; count < 400; count++) {
     harness.run('SET', 'key', 'v'.repeat(1000));
     expect(history.isLost(0, 0, true)).toBe(false);
   }
 });
+
+test.each([0, 100, 20_000])(
+  'a history that shrinks after %i changes keeps the newest, and grows again',
+  (count) => {
+    const harness = new Harness();
+    const history = new History(harness.store, 2 * UNWATCHED_BYTES);
+    new StoreEvents(harness.store).watch(history);
+    history.wantPrevious();
+    const write = (changes: number): void => {
+      for (let left = changes; left > 0; left--) harness.run('SET', 'key', `${history.end}`);
+    };
+    const newest = (changes: number): string =>
+      JSON.stringify(
+        Array.from({ length: changes }, (_, at) => [
+          history.at(history.end - 1 - at),
+          history.previousAt(history.end - 1 - at),
+        ]),
+      );
+    history.grow();
+    write(count);
+    const kept = Math.min(count, 8192);
+    const before = newest(kept);
+    history.shrink();
+    expect([history.end - history.start, newest(kept)]).toEqual([kept, before]);
+    expect(history.isLost(history.start, 0, true)).toBe(false);
+    history.grow();
+    write(17_000);
+    expect(history.end - history.start).toBe(16_384);
+    for (let at = history.start; at < history.end; at += 97) expect(history.at(at).value).toBe(`${at}`);
+  },
+);
 
 test('a page of the ring buffer is not reused while it still holds a retained change', () => {
   const valueAt = (slot: number) => `${slot}`.padEnd(4000, '.');

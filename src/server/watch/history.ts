@@ -1,7 +1,8 @@
 /**
  * The most recent key changes, from which all watchers read. Every node keeps them even without watchers,
- * because a watcher may fail over from another node, but only a few until some member has had one. All nodes
- * see the same changes in the same order, so an entry's index and a count identify the same point on each.
+ * because a watcher may fail over from another node, but only a few unless some member has had one recently:
+ * see `retention.ts`. All nodes see the same changes in the same order, so an entry's index and a count
+ * identify the same point on each.
  *
  * Stored as a ring buffer with one array per field, because this runs on every write and must not allocate. A
  * *position* is the sequence number of a change in this process.
@@ -21,7 +22,7 @@ export const SHOWN_BYTES_MAX: number = 2 ** 20;
 const BYTES_PER_SLOT = 256;
 /** The size of one slot in all typed arrays, including those of the texts and the previous values. */
 const SLOT_BYTES = 60;
-/** The capacity while no member has had a watcher. */
+/** The capacity while no watcher is expected. */
 export const UNWATCHED_BYTES: number = 2 * 2 ** 20;
 /** Previous values get this share of the capacity in addition. */
 const PREVIOUS_SHARE: number = 1 / 8;
@@ -50,6 +51,19 @@ export interface Change extends LogPosition {
   readonly lease: number;
 }
 
+/** How a client has got a position. */
+export type HistoryUse = 'listing' | 'watch';
+
+/** One array for each field of a change. */
+interface Ring
+  extends Readonly<Record<(typeof NUMBER_FIELDS)[number], Float64Array | Uint32Array | Uint16Array>> {
+  readonly kinds: Change['kind'][];
+  readonly texts: TextRing;
+  readonly previous: PreviousValues;
+}
+
+const NUMBER_FIELDS = ['indexes', 'databases', 'counts', 'versions', 'createVersions', 'leases'] as const;
+
 export class History {
   /** Positions of the oldest change, and after the newest one. */
   start = 0;
@@ -57,7 +71,7 @@ export class History {
   /** Called in the middle of a command. */
   onChange: ((position: number) => void) | null = null;
   /** Called whenever a client gets a position from which it can watch. */
-  onWatched: (() => void) | null = null;
+  onUse: ((use: HistoryUse) => void) | null = null;
   readonly #store: StateMachine;
   readonly #bytesMax: number;
   /** The current capacity. The rest of each array is untouched, so it takes no memory. */
@@ -67,15 +81,7 @@ export class History {
   #slotsWanted: number;
   /** A position whose slot is 0. */
   #base = 0;
-  readonly #kinds: Change['kind'][] = [];
-  readonly #texts: TextRing;
-  readonly #indexes: Float64Array;
-  readonly #databases: Uint16Array;
-  readonly #counts: Uint32Array;
-  readonly #versions: Float64Array;
-  readonly #createVersions: Float64Array;
-  readonly #leases: Float64Array;
-  readonly #previous: PreviousValues;
+  #ring: Ring;
   /** The position after the last change whose previous value was not copied. */
   #previousStart = 0;
   /** Set while a watcher wants previous values. */
@@ -99,32 +105,20 @@ export class History {
     this.#bytesMax = bytes;
     this.#bytesLeft = this.#bytes = Math.min(bytes, UNWATCHED_BYTES);
     this.#slotsWanted = this.#slots = slotsFor(this.#bytes);
-    const slots = slotsFor(bytes);
-    this.#indexes = new Float64Array(slots);
-    this.#databases = new Uint16Array(slots);
-    this.#counts = new Uint32Array(slots);
-    this.#versions = new Float64Array(slots);
-    this.#createVersions = new Float64Array(slots);
-    this.#leases = new Float64Array(slots);
-    this.#previous = new PreviousValues(
-      slots,
-      Math.ceil(this.#bytes * PREVIOUS_SHARE),
-      Math.ceil(bytes * PREVIOUS_SHARE),
-    );
-    this.#texts = new TextRing(slots, bytes);
+    this.#ring = newRing(this.#bytes, bytes);
     this.#beginning = { index: store.appliedIndex, count: Infinity };
   }
 
   /** The part of the buffers that no change has reached, and that therefore takes no memory. */
   get untouchedBytes(): number {
-    const slots = this.#indexes.length - Math.min(this.end, this.#slots);
-    return slots * SLOT_BYTES + this.#texts.untouchedBytes + this.#previous.untouchedBytes;
+    const slots = this.#ring.indexes.length - Math.min(this.end, this.#slots);
+    return slots * SLOT_BYTES + this.#ring.texts.untouchedBytes + this.#ring.previous.untouchedBytes;
   }
 
   /** Call before a client gets a position. */
-  markWatched(): void {
+  markUsed(use: HistoryUse): void {
     this.grow();
-    this.onWatched?.();
+    this.onUse?.(use);
   }
 
   /** Retains all further changes up to the full capacity. */
@@ -132,7 +126,29 @@ export class History {
     this.#bytesLeft += this.#bytesMax - this.#bytes;
     this.#bytes = this.#bytesMax;
     this.#slotsWanted = slotsFor(this.#bytes);
-    this.#previous.grow();
+    this.#ring.previous.grow();
+  }
+
+  /** Undoes {@link grow}. The newest changes move to new arrays, because written pages keep their memory. */
+  shrink(): void {
+    const bytes = Math.min(this.#bytesMax, UNWATCHED_BYTES);
+    this.#bytesLeft -= this.#bytes - bytes;
+    this.#bytes = bytes;
+    while (this.start < this.end && (this.#bytesLeft < 0 || this.end - this.start > slotsFor(bytes)))
+      this.#dropOldest();
+    const [old, ring] = [this.#ring, newRing(bytes, this.#bytesMax)];
+    for (let position = this.start; position < this.end; position++) {
+      const [from, to] = [this.#slotOf(position), position - this.start];
+      for (const field of NUMBER_FIELDS) ring[field][to] = old[field][from] ?? 0;
+      ring.kinds[to] = old.kinds[from] ?? 'clear';
+      ring.texts.put(to, old.texts.keyAt(from), old.texts.valueAt(from));
+      if (old.previous.isLost(from)) this.#previousStart = Math.max(this.#previousStart, position + 1);
+      else ring.previous.stage(old.previous.at(from));
+      ring.previous.assign(to);
+    }
+    this.#ring = ring;
+    this.#base = this.start;
+    this.#slotsWanted = this.#slots = slotsFor(bytes);
   }
 
   replacing(previous: PreviousValue, reason: RemovalReason | null): void {
@@ -143,7 +159,7 @@ export class History {
       this.#copiesUntil = time + 1000;
       this.#copiesLeft = UNWANTED_PREVIOUS_PER_SECOND;
     }
-    if (this.#wantsPrevious !== null || this.#copiesLeft-- > 0) this.#previous.stage(previous);
+    if (this.#wantsPrevious !== null || this.#copiesLeft-- > 0) this.#ring.previous.stage(previous);
     else this.#previousStart = this.end + 1;
   }
 
@@ -165,10 +181,10 @@ export class History {
     const value = stored instanceof AppendedString ? stored.linked : stored;
     const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
     const slot = this.#add(typeOf(value), key, shown, database);
-    this.#createVersions[slot] = entry.createVersion;
+    this.#ring.createVersions[slot] = entry.createVersion;
     // Without leases the array is never written, so it takes no memory.
     const { lease } = entry;
-    if (this.#leases[slot] !== lease) this.#leases[slot] = lease;
+    if (this.#ring.leases[slot] !== lease) this.#ring.leases[slot] = lease;
   }
 
   cleared(database: number): void {
@@ -188,7 +204,7 @@ export class History {
   isLost(position: number, database: number, withPrevious: boolean): boolean {
     if (position < Math.max(this.start, this.#swaps[database] ?? 0)) return true;
     if (!withPrevious || position === this.end) return false;
-    return position < this.#previousStart || this.#previous.isLost(this.#slotOf(position));
+    return position < this.#previousStart || this.#ring.previous.isLost(this.#slotOf(position));
   }
 
   /** Whether a `clear` is among the changes from the position on. */
@@ -197,7 +213,7 @@ export class History {
   }
 
   databaseAt(position: number): number {
-    return this.#databases[this.#slotOf(position)] ?? 0;
+    return this.#ring.databases[this.#slotOf(position)] ?? 0;
   }
 
   /** The changes that led to a snapshot are unknown, so they are represented by one dropped change. */
@@ -211,26 +227,26 @@ export class History {
   /** Returns the key of a change; `null` if it concerns all keys. */
   keyAt(position: number): string | null {
     const slot = this.#slotOf(position);
-    return this.#kinds[slot] === 'clear' ? null : this.#texts.keyAt(slot);
+    return this.#ring.kinds[slot] === 'clear' ? null : this.#ring.texts.keyAt(slot);
   }
 
   at(position: number): Change {
     const slot = this.#slotOf(position);
     return {
-      index: this.#indexes[slot] ?? 0,
-      count: this.#counts[slot] ?? 0,
-      kind: this.#kinds[slot] ?? 'clear',
-      key: this.#texts.keyAt(slot),
-      value: this.#texts.valueAt(slot),
-      version: this.#versions[slot] ?? 0,
-      createVersion: this.#createVersions[slot] ?? 0,
-      lease: this.#leases[slot] ?? 0,
+      index: this.#ring.indexes[slot] ?? 0,
+      count: this.#ring.counts[slot] ?? 0,
+      kind: this.#ring.kinds[slot] ?? 'clear',
+      key: this.#ring.texts.keyAt(slot),
+      value: this.#ring.texts.valueAt(slot),
+      version: this.#ring.versions[slot] ?? 0,
+      createVersion: this.#ring.createVersions[slot] ?? 0,
+      lease: this.#ring.leases[slot] ?? 0,
     };
   }
 
   /** Returns the value that a change has replaced or removed; `null` unless that was a short string. */
   previousAt(position: number): string | null {
-    return this.#previous.at(this.#slotOf(position));
+    return this.#ring.previous.at(this.#slotOf(position));
   }
 
   /** Returns the position of the first change after `moment`; `null` if that is too old or in the future. */
@@ -253,7 +269,7 @@ export class History {
   #add(kind: Change['kind'], key: string, value: string | null, database: number): number {
     if (this.#slots < this.#slotsWanted && this.#slotOf(this.end) === 0) {
       // The ring continues beyond its old end instead of wrapping around, so no change has to move.
-      this.#base = Math.max(0, this.end - this.#slots);
+      this.#base = Math.max(this.#base, this.end - this.#slots);
       this.#slots = this.#slotsWanted;
     }
     const index = this.#store.appliedIndex + 1;
@@ -261,13 +277,13 @@ export class History {
     let count = 1;
     let keepsPrevious = false;
     const last = this.#slotOf(this.end - 1);
-    if (this.start < this.end && this.#indexes[last] === index) {
-      count = this.#counts[last] ?? 0;
+    if (this.start < this.end && this.#ring.indexes[last] === index) {
+      count = this.#ring.counts[last] ?? 0;
       // The steps of one command on one key are merged into one change.
-      const isSameWrite = this.#versions[last] === version && this.#databases[last] === database;
+      const isSameWrite = this.#ring.versions[last] === version && this.#ring.databases[last] === database;
       if (isSameWrite && this.keyAt(this.end - 1) === key && kind !== 'clear' && this.#mayMerge(last)) {
-        keepsPrevious = this.#kinds[last] !== 'expired';
-        this.#bytesLeft += this.#texts.empty(last, 'newest');
+        keepsPrevious = this.#ring.kinds[last] !== 'expired';
+        this.#bytesLeft += this.#ring.texts.empty(last, 'newest');
         this.end--;
       } else count++;
     }
@@ -276,16 +292,16 @@ export class History {
     while (this.start < this.end && (this.#bytesLeft < 0 || this.end - this.start === this.#slots))
       this.#dropOldest();
     const slot = this.#slotOf(this.end++);
-    this.#kinds[slot] = kind;
-    this.#texts.put(slot, key, value);
-    this.#indexes[slot] = index;
-    this.#databases[slot] = database;
-    this.#counts[slot] = count;
-    this.#versions[slot] = version;
+    this.#ring.kinds[slot] = kind;
+    this.#ring.texts.put(slot, key, value);
+    this.#ring.indexes[slot] = index;
+    this.#ring.databases[slot] = database;
+    this.#ring.counts[slot] = count;
+    this.#ring.versions[slot] = version;
     if (keepsPrevious) {
-      this.#previous.discard();
+      this.#ring.previous.discard();
       this.#previousStart = Math.min(this.#previousStart, this.end);
-    } else this.#previous.assign(slot);
+    } else this.#ring.previous.assign(slot);
     this.onChange?.(this.end - 1);
     return slot;
   }
@@ -295,15 +311,34 @@ export class History {
    * format 8, because all members must count the changes of an entry alike.
    */
   #mayMerge(slot: number): boolean {
-    return this.#kinds[slot] !== 'expired' || this.#store.format < FORMAT_OF.expiryEvents;
+    return this.#ring.kinds[slot] !== 'expired' || this.#store.format < FORMAT_OF.expiryEvents;
   }
 
   #dropOldest(): void {
     const slot = this.#slotOf(this.start++);
-    this.#beginning.index = this.#indexes[slot] ?? 0;
-    this.#beginning.count = this.#counts[slot] ?? 0;
-    this.#bytesLeft += this.#texts.empty(slot, 'oldest');
+    this.#beginning.index = this.#ring.indexes[slot] ?? 0;
+    this.#beginning.count = this.#ring.counts[slot] ?? 0;
+    this.#bytesLeft += this.#ring.texts.empty(slot, 'oldest');
   }
+}
+
+function newRing(bytes: number, bytesMax: number): Ring {
+  const slots = slotsFor(bytesMax);
+  return {
+    kinds: [],
+    texts: new TextRing(slots, bytesMax),
+    previous: new PreviousValues(
+      slots,
+      Math.ceil(bytes * PREVIOUS_SHARE),
+      Math.ceil(bytesMax * PREVIOUS_SHARE),
+    ),
+    indexes: new Float64Array(slots),
+    databases: new Uint16Array(slots),
+    counts: new Uint32Array(slots),
+    versions: new Float64Array(slots),
+    createVersions: new Float64Array(slots),
+    leases: new Float64Array(slots),
+  };
 }
 
 function slotsFor(bytes: number): number {

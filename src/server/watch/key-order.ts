@@ -8,6 +8,7 @@
  * a *window* of the keys that it needs, and the index is built afterwards.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { collectWhenNextIdle } from '../../memory/idle-collector.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { StoreEvents } from '../engine/store-events.ts';
 import type { Turns } from '../http/turns.ts';
@@ -112,6 +113,7 @@ export class KeyOrder {
       end();
       this.#discard();
       this.#unused = null;
+      collectWhenNextIdle();
     }, UNUSED_MS_MAX).unref();
   }
 

@@ -59,7 +59,7 @@ export class Watcher {
     this.#keys = keys;
     this.#interest = interest;
     this.position = position ?? -1;
-    keys.history.markWatched();
+    keys.history.markUsed('watch');
     if (interest.previous) keys.history.wantPrevious();
   }
 
@@ -100,6 +100,7 @@ export class Watcher {
   /** Schedules a `progress` event, which reports the watcher's position even if its keys have not changed. */
   confirm(): void {
     this.#mark ??= 'progress';
+    this.#keys.history.markUsed('watch');
     if (this.#interest.previous) this.#keys.history.wantPrevious();
   }
 

@@ -74,7 +74,7 @@ test('a watcher can resume far behind on a node that has never had one', async (
   const [leader, follower] = [await fresh.leader(), await fresh.follower()];
   const [, ready] = await take(await watch('far', { urls: [urlOf(leader)], state: true }), 2);
   await waitFor('the follower learns of the watcher', async () =>
-    (await Notes.open(follower.directory)).isWatched ? true : null,
+    (await Notes.open(follower.directory)).watchedUntil ? true : null,
   );
   const script = "redis.call('SET', 'far', 'first') for i = 1, 20000 do redis.call('SET', i, i) end";
   expect((await send(leader, 'POST /v1/command', ['EVAL', script, '0'])).status).toBe(200);
