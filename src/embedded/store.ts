@@ -20,8 +20,8 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Format, ImportFormat } from '../formats/format.ts';
-import { HeapCapacity } from '../memory/heap-capacity.ts';
-import { availableMemory } from '../memory/process-memory.ts';
+import type { HeapCapacity } from '../memory/heap-capacity.ts';
+import { LibraryCapacity } from '../memory/library-capacity.ts';
 import { toBuffer, toText } from '../store/base/bytes.ts';
 import { isKnownAscii, markAscii, TimedEntry } from '../store/keyspace/entry.ts';
 import { StateMachine } from '../store/state-machine.ts';
@@ -100,17 +100,6 @@ export interface StoreStats {
 }
 
 /**
- * Maximum fraction of the heap that may be live. The application takes what it needs; the data gets only the
- * rest.
- */
-const HEAP_SHARE = 0.8;
-/**
- * Maximum fraction of the machine's memory used outside the heap: the application's buffers, and values of 1
- * MB or more.
- */
-const OUTSIDE_SHARE = 0.8;
-
-/**
  * Opens a store. The argument is the path of a directory, where every write is on disk before its promise
  * settles, or an object of options. Without an argument, the store is in memory only; `undefined`, as from an
  * unset variable, is an error. Rejects with `INVALID_OPTION`, and for a directory also with `LOCKED`,
@@ -121,7 +110,7 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
   if (typeof arguments[1] === 'object')
     throw new StoreError('INVALID_OPTION', 'open takes one argument; write open({ directory, …options })');
   const settings = settingsOf(typeof given === 'string' ? { directory: given } : given);
-  const heap = applicationHeap();
+  const heap = new LibraryCapacity();
   const machine = new StateMachine({ kind: 'heap', timed: settings.timestamps });
   if (settings.readOnly && settings.directory !== null) {
     const follower = new Follower(settings.directory, machine, settings.skipRequests);
@@ -137,10 +126,6 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
   return store;
 }
 
-function applicationHeap(): HeapCapacity {
-  return new HeapCapacity(HEAP_SHARE, availableMemory() * OUTSIDE_SHARE);
-}
-
 /**
  * @internal Returns the contents of a directory as a store in memory.
  * Nothing in the directory is changed, and the directory is unlocked again.
@@ -149,7 +134,7 @@ export async function openCopy(directory: string): Promise<Store> {
   const settings = settingsOf({});
   const machine = new StateMachine({ kind: 'heap', timed: settings.timestamps });
   await readJournal(machine, directory);
-  return new Store(settings, machine, null, applicationHeap());
+  return new Store(settings, machine, null, new LibraryCapacity());
 }
 
 /**
@@ -198,7 +183,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     follower: Follower | null = null,
   ) {
     super();
-    heap.copied = () => machine.databases.copiedBytes;
+    heap.observe(() => machine.databases.memoryUse(0));
     const order = evictionOrder(settings.eviction, machine);
     const recent = new RecentEntries(order !== null);
     const notifier = new ChangeNotifier(this, machine, order, recent);

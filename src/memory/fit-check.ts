@@ -3,7 +3,7 @@
  * the process when the heap is full, without reporting how much memory the data needs.
  */
 import { collect, heapBytes, heapUse, lastCollected, PAGES_PER_BYTE, watchCollections } from './heap.ts';
-import { packedWithinHeap, pageLimit } from './heap-capacity.ts';
+import { packedWithinHeap, pageLimit } from './data-limit.ts';
 import { HEADROOM_BYTES } from './headroom.ts';
 import { paceCollections } from './pacing.ts';
 

@@ -11,8 +11,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
 import { heapBytes } from '../memory/heap.ts';
-import { HeapCapacity } from '../memory/heap-capacity.ts';
-import { collectWhenIdle } from '../memory/idle-collector.ts';
+import { NodeCapacity } from '../memory/node-capacity.ts';
+import { collectWhenIdle, collectWhenNextIdle } from '../memory/idle-collector.ts';
 import { EMPTY_NODE_BYTES } from '../memory/minimum.ts';
 import { defaultMemory, machineMemoryShare } from '../memory/process-memory.ts';
 import { membersOf } from '../raft/configuration.ts';
@@ -204,7 +204,7 @@ class Server {
     isOnlyNode: () => this.#driver?.onlyVoter === true && this.#shards?.isSharded !== true,
   });
   readonly #backups = new Backups();
-  readonly #heap = new HeapCapacity();
+  readonly #heap = new NodeCapacity();
   #idleCollector: NodeJS.Timeout | undefined;
   readonly #clientMemory = new ClientMemory(this.#heap.forClients);
   readonly #replyStreams = new ReplyStreams({
@@ -297,10 +297,7 @@ class Server {
       allocating(bytes);
     };
     this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
-    this.#heap.packed = () => store.databases.packed;
-    this.#heap.holdsOldValues = () => store.databases.all.some(({ hasViews }) => hasViews);
-    this.#heap.uncounted = () => store.databases.all.reduce((sum, each) => sum + each.uncountedBytes, 0);
-    this.#heap.copied = () => store.databases.copiedBytes;
+    this.#heap.observe(() => store.databases.memoryUse(api.keyIndexBytes));
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     if (this.#config.place === undefined) checkMembers(this.#config, recovered, this.#logger);
     const driver = this.#newDriver(transport, wal, recovered, {
@@ -578,7 +575,6 @@ class Server {
     const forUsers = { users: this.#users, maxRequestBytes, tls, target, waiting };
     addCommandEndpoint(this.#http, forUsers);
     const api = new Api(this.#http, forUsers, longResponses, this.#clientMemory, connectionsMax);
-    this.#heap.keyIndex = () => api.keyIndexBytes;
     addRoutes(
       this.#http,
       () => this.#stage,

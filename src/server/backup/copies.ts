@@ -15,7 +15,7 @@ import { encodeFile, type Header } from '../../backup/file.ts';
 import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import { heapBytes, lastCollected } from '../../memory/heap.ts';
-import { ALIVE_MAX, packedWithinHeap } from '../../memory/heap-capacity.ts';
+import { ALIVE_MAX, packedWithinHeap } from '../../memory/data-limit.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { mayBeStale } from '../engine/gate.ts';

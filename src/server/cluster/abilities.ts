@@ -8,7 +8,7 @@
  * ```
  */
 import type { FastifyInstance } from 'fastify';
-import { ALIVE_MAX, packedBeyondHeap } from '../../memory/heap-capacity.ts';
+import { ALIVE_MAX, packedBeyondHeap } from '../../memory/data-limit.ts';
 import { memoryFor } from '../../memory/process-memory.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { NodeId } from '../../raft/types.ts';

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { utf8Of } from '../../formats/text.ts';
-import { ALIVE_MAX, packedBeyondHeap } from '../../memory/heap-capacity.ts';
+import { ALIVE_MAX, packedBeyondHeap } from '../../memory/data-limit.ts';
 import { heapBytes } from '../../memory/heap.ts';
 import { EMPTY_NODE_BYTES } from '../../memory/minimum.ts';
 import { isLoopback } from '../addresses.ts';

@@ -13,7 +13,7 @@
  * or its pages, are used up. What an accepted request may allocate is limited by the allowance in its entry:
  * see `store/budget.ts`.
  */
-import type { HeapCapacity } from '../../memory/heap-capacity.ts';
+import type { NodeCapacity } from '../../memory/node-capacity.ts';
 import {
   type Allowance,
   allowanceFor,
@@ -43,7 +43,7 @@ const EMPTY_SAMPLES_MAX = 16;
 
 /** How much data a heap can hold. */
 export type HeapLimits = Pick<
-  HeapCapacity,
+  NodeCapacity,
   'limit' | 'reserve' | 'outOfPages' | 'offHeap' | 'deletedOffHeap'
 >;
 

@@ -19,7 +19,7 @@ import { asNodeId } from '../../raft/types.ts';
 import { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
-import type { HeapCapacity } from '../../memory/heap-capacity.ts';
+import type { NodeCapacity } from '../../memory/node-capacity.ts';
 import type { Digest } from '../../store/encoding/digest.ts';
 
 /** The name of the RPC. A digest that is computed differently needs a different name. */
@@ -47,7 +47,7 @@ const VERDICT = { unknown: 0, same: 1, different: 2 } as const;
 export interface ReplicaCheckOptions {
   readonly self: NodeId;
   readonly store: Pick<StateMachine, 'time' | 'appliedIndex' | 'bytes' | 'startDigest'>;
-  readonly heap?: Pick<HeapCapacity, 'watchOldValues' | 'reserve'> | undefined;
+  readonly heap?: Pick<NodeCapacity, 'watchOldValues' | 'reserve'> | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The period in ms of the log's time, the same on all nodes; 0 for never. */

@@ -15,7 +15,7 @@ import type { Clock } from '../clock.ts';
 import type { SnapshotStatus } from '../status.ts';
 import type { Reservation, SpaceBudget } from '../../wal/space-budget.ts';
 import { assertDataFits } from './too-much-data.ts';
-import type { HeapCapacity } from '../../memory/heap-capacity.ts';
+import type { NodeCapacity } from '../../memory/node-capacity.ts';
 
 /** Bytes of a slice. At about 250 MB/s, encoding the smallest holds the event loop for a quarter of a ms. */
 const SLICE_BYTES_MIN = 64 * 1024;
@@ -62,7 +62,7 @@ export interface SnapshotterOptions {
   readonly node: Pick<Node, 'log' | 'appliedIndex' | 'restoring'>;
   readonly space: SpaceBudget;
   readonly peers: Pick<Transport, 'fetchSnapshot'>;
-  readonly heap?: Pick<HeapCapacity, 'watchOldValues'>;
+  readonly heap?: Pick<NodeCapacity, 'watchOldValues'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Entries and bytes of entries after which a snapshot is due. */

@@ -1,6 +1,6 @@
 /** This node's view of the cluster's members: their addresses, and the facts that they have reported. */
 import type { Logger } from 'pino';
-import type { HeapCapacity } from '../../memory/heap-capacity.ts';
+import type { NodeCapacity } from '../../memory/node-capacity.ts';
 import { membersOf } from '../../raft/configuration.ts';
 import { configurationOf, type Node } from '../../raft/node.ts';
 import type { Configuration, Member, NodeId } from '../../raft/types.ts';
@@ -17,7 +17,7 @@ export interface MembersOptions {
   readonly id: NodeId;
   readonly logger: Logger;
   /** This process's memory capacity for data. Unlimited if omitted. */
-  readonly heap?: HeapCapacity;
+  readonly heap?: NodeCapacity;
   /** Hints that this node persists next to its log. If omitted, they are not kept across restarts. */
   readonly notes?: Pick<Notes, 'clientAddress' | 'noteClientAddress' | 'beginsAt'>;
   /** Returns the address at which clients reach this node. */
@@ -111,11 +111,11 @@ export class Members {
     const { heap } = this.#options;
     if (heap === undefined) return;
     allocating(BACKGROUND_BYTES);
-    heap.smallest = this.smallestHeap.bytes;
     // A member that has not reported yet runs at least the release of the cluster's version.
-    heap.membersHaveHeadroom =
+    const haveHeadroom =
       format >= FORMAT_OF.heapHeadroom &&
       this.all.every(({ id }) => !this.#facts.has(id) || this.#facts.get(id)?.hasHeadroom);
+    heap.setMembers(this.smallestHeap.bytes, haveHeadroom);
     heap.refresh(dataBytes);
   }
 

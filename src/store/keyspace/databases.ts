@@ -105,6 +105,24 @@ export class Databases implements Common {
     return size;
   }
 
+  /** Returns a `StoreSample` for `memory/data-limit.ts`. */
+  memoryUse(
+    keyIndex: number,
+  ): Record<'uncounted' | 'copied' | 'keyIndex', number> & { packed: PackedSize; holdsOldValues: boolean } {
+    const use = {
+      packed: this.packed,
+      uncounted: 0,
+      copied: this.copiedBytes,
+      keyIndex,
+      holdsOldValues: false,
+    };
+    for (const { uncountedBytes, hasViews } of this.#all) {
+      use.uncounted += uncountedBytes;
+      use.holdsOldValues ||= hasViews;
+    }
+    return use;
+  }
+
   /**
    * Number of keys in all databases, excluding keys of slots that this shard does not own: see
    * `shard/shard.ts`.
@@ -204,7 +222,8 @@ export class Databases implements Common {
   /** Picks a database, weighted by its number of keys. `place`: a random number in [0, 1). */
   pick(by: 'size' | 'expiring', place: number): Keyspace {
     let left = place * this[by];
-    return this.#all.find((keyspace) => (left -= keyspace[by]) < 0) ?? this.at(0);
+    for (const keyspace of this.#all) if ((left -= keyspace[by]) < 0) return keyspace;
+    return this.at(0);
   }
 
   #place(keyspace: Keyspace): Keyspace {

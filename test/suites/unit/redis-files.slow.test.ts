@@ -11,7 +11,7 @@ import { afterAll, describe, expect, test } from 'vitest';
 import { settingsOf } from '../../../src/embedded/options.ts';
 import { Store } from '../../../src/embedded/store.ts';
 import { StoreError } from '../../../src/files/errors.ts';
-import { HeapCapacity } from '../../../src/memory/heap-capacity.ts';
+import { LibraryCapacity } from '../../../src/memory/library-capacity.ts';
 import { crc64 } from '../../../src/store/rdb/crc64.ts';
 import { StateMachine } from '../../../src/store/state-machine.ts';
 import { bulkOf, NEWER, SAMPLES } from '../../differential/dumps.ts';
@@ -45,7 +45,7 @@ function written(bytes: Uint8Array): string {
 /** A store in memory, and a hash of its contents. */
 class Opened implements AsyncDisposable {
   readonly #machine = new StateMachine();
-  readonly store: Store = new Store(settingsOf({}), this.#machine, null, new HeapCapacity());
+  readonly store: Store = new Store(settingsOf({}), this.#machine, null, new LibraryCapacity());
 
   get digest(): string {
     return this.#machine.digest('contents');

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { FitCheck } from './fit-check.ts';
-import { HeapCapacity } from './heap-capacity.ts';
+import { EMPTY_STORE } from './heap-capacity.ts';
+import { NodeCapacity } from './node-capacity.ts';
 
 const MIB = 2 ** 20;
 const heap = vi.hoisted(() => ({
@@ -48,7 +49,7 @@ test.each([
   'after a full node is emptied, forces one collection and accepts writes if memory is free: %s',
   (_name, then, hasRoom) => {
     Object.assign(heap, { count: 1, aliveBytes: 80 * MIB, used: 80 * MIB, forced: 0, kept: 30 * MIB });
-    const room = new HeapCapacity();
+    const room = new NodeCapacity();
     expect(room.limit(50 * MIB)).toBeLessThan(50 * MIB);
     Object.assign(heap, then);
     for (let looks = 0; looks < 3; looks++) room.refresh(0);
@@ -64,8 +65,8 @@ test.each([
   'when data uses less heap than estimated and %i MiB of it is copied, its limit is %i MiB',
   (copied, limit) => {
     Object.assign(heap, { count: 1, aliveBytes: 25 * MIB, used: 25 * MIB });
-    const room = new HeapCapacity();
-    room.copied = () => copied * MIB;
+    const room = new NodeCapacity();
+    room.observe(() => ({ ...EMPTY_STORE, copied: copied * MIB }));
     expect(room.limit(60 * MIB) / MIB).toBeCloseTo(limit);
   },
 );
@@ -80,7 +81,7 @@ test.each([
   (given) => {
     Object.assign(heap, { count: 1, aliveBytes: 60 * MIB, used: 60 * MIB, unused: 30 * MIB, young: 0 });
     onTestFinished(() => void Object.assign(heap, { unused: 0, young: 0 }));
-    const room = new HeapCapacity();
+    const room = new NodeCapacity();
     room.refresh(40 * MIB);
     heap.young = given.young * MIB;
     const counted = (40 + given.added) * MIB;
@@ -91,7 +92,7 @@ test.each([
 
 test('memory freed by deletions is available again, even while I/O buffers keep off-heap usage high', () => {
   onTestFinished(() => void (heap.outside = 0));
-  const room = new HeapCapacity();
+  const room = new NodeCapacity();
   heap.outside = 200 * MIB;
   const limitAt = (data: number): number => {
     Object.assign(heap, { count: heap.count + 1, aliveBytes: (20 + data) * MIB, used: (20 + data) * MIB });
@@ -102,7 +103,7 @@ test('memory freed by deletions is available again, even while I/O buffers keep 
 
 test('a snapshot must restart when the deleted data that it retains exceeds the memory reserve, or the heap is nearly exhausted', () => {
   Object.assign(heap, { count: 1, aliveBytes: 95 * MIB });
-  const holdsTooMuch = new HeapCapacity().watchOldValues(50 * MIB);
+  const holdsTooMuch = new NodeCapacity().watchOldValues(50 * MIB);
   expect([holdsTooMuch(60 * MIB), holdsTooMuch(41 * MIB), holdsTooMuch(39 * MIB)]).toEqual([
     false,
     false,
@@ -122,7 +123,7 @@ test.each([
   'forces a collection only if the data limit fell after a large request: $allocated MiB allocated, $alive MiB alive',
   ({ allocated, alive, forced, limit }) => {
     Object.assign(heap, { count: 1, aliveBytes: 40 * MIB, used: 40 * MIB, forced: 0, kept: 40 * MIB });
-    const capacity = new HeapCapacity();
+    const capacity = new NodeCapacity();
     expect(capacity.limit(30 * MIB) / MIB).toBe(60);
     capacity.allocated += allocated * MIB;
     // Node reports a collection in a later turn of the event loop.
@@ -148,30 +149,36 @@ test.each([
   'packed keys raise the limit once all members pack them: $packed MiB packed, $objects MiB of objects, finalized: $finalized',
   ({ packed, objects, finalized, limit }) => {
     useLargeHeap(30 + objects);
-    const capacity = new HeapCapacity();
+    const capacity = new NodeCapacity();
     const bytes = (heap.outside = packed * MIB);
-    capacity.packed = () => ({
-      counted: bytes,
-      allocated: bytes,
-      used: bytes,
-      onAllNodes: finalized ? bytes : 0,
-      extraOnOlderNodes: 0,
-    });
+    capacity.observe(() => ({
+      ...EMPTY_STORE,
+      packed: {
+        counted: bytes,
+        allocated: bytes,
+        used: bytes,
+        onAllNodes: finalized ? bytes : 0,
+        extraOnOlderNodes: 0,
+      },
+    }));
     expect(capacity.limit((packed + objects) * MIB) / MIB).toBeCloseTo(limit);
   },
 );
 
 test('deleted packed keys stop raising the limit without waiting for a collection', () => {
   useLargeHeap(30);
-  const capacity = new HeapCapacity();
+  const capacity = new NodeCapacity();
   let bytes = (heap.outside = 600 * MIB);
-  capacity.packed = () => ({
-    counted: bytes,
-    allocated: bytes,
-    used: bytes,
-    onAllNodes: bytes,
-    extraOnOlderNodes: 0,
-  });
+  capacity.observe(() => ({
+    ...EMPTY_STORE,
+    packed: {
+      counted: bytes,
+      allocated: bytes,
+      used: bytes,
+      onAllNodes: bytes,
+      extraOnOlderNodes: 0,
+    },
+  }));
   expect([capacity.limit(bytes) / MIB, capacity.offHeap / MIB]).toEqual([886, 216]);
   bytes = 0;
   expect([capacity.limit(bytes) / MIB, capacity.offHeap / MIB]).toEqual([670, 0]);
@@ -179,7 +186,7 @@ test('deleted packed keys stop raising the limit without waiting for a collectio
 
 test('streams and long strings raise the limit, but deleting them makes no room on the heap', () => {
   useLargeHeap(30);
-  const capacity = new HeapCapacity();
+  const capacity = new NodeCapacity();
   capacity.limit(0);
   Object.assign(heap, { count: 2, outside: 600 * MIB });
   expect([capacity.limit(600 * MIB) / MIB, capacity.offHeap / MIB]).toEqual([1020, 350]);
@@ -194,7 +201,7 @@ test('a node can load the packed keys that it has accepted, including its reserv
 
 test('long strings that replace values on the heap get the same limit as in an empty node', () => {
   useLargeHeap(620);
-  const capacity = new HeapCapacity();
+  const capacity = new NodeCapacity();
   capacity.limit(600 * MIB);
   Object.assign(heap, { count: 2, aliveBytes: 20 * MIB, used: 20 * MIB, outside: 600 * MIB });
   expect(capacity.limit(600 * MIB) / MIB).toBe(1030);
@@ -202,9 +209,12 @@ test('long strings that replace values on the heap get the same limit as in an e
 
 test('leaves room for the objects that members of older releases need for packed keys', () => {
   useLargeHeap(30);
-  const capacity = new HeapCapacity();
+  const capacity = new NodeCapacity();
   const [counted, used] = [400 * MIB, (heap.outside = 150 * MIB)];
-  capacity.packed = () => ({ counted, allocated: used, used, onAllNodes: 0, extraOnOlderNodes: 180 * MIB });
+  capacity.observe(() => ({
+    ...EMPTY_STORE,
+    packed: { counted, allocated: used, used, onAllNodes: 0, extraOnOlderNodes: 180 * MIB },
+  }));
   expect(capacity.limit(counted) / MIB).toBe(490);
 });
 
@@ -213,8 +223,8 @@ function fullNodeWithHeadroom() {
   useLargeHeap(700);
   Object.assign(heap, { headroom: 1000 * MIB, spare: 100 * MIB, started: 0 });
   onTestFinished(() => void Object.assign(heap, { headroom: 0, unused: 0 }));
-  const capacity = new HeapCapacity();
-  capacity.membersHaveHeadroom = true;
+  const capacity = new NodeCapacity();
+  capacity.setMembers(capacity.bytes, true);
   const limitAfter = (aliveMib: number): number => {
     Object.assign(heap, { count: heap.count + 1, aliveBytes: aliveMib * MIB, used: aliveMib * MIB });
     return Math.round(capacity.limit(670 * MIB) / MIB);
@@ -236,9 +246,9 @@ test('with headroom, unused pages lower the limit only when the process has run 
 
 test('objects that a collection finds during a snapshot lower the limit only if they outlive it', () => {
   const { capacity, limitAfter } = fullNodeWithHeadroom();
-  capacity.holdsOldValues = () => true;
+  capacity.observe(() => ({ ...EMPTY_STORE, holdsOldValues: true }));
   expect([limitAfter(850), heap.started]).toEqual([680, 0]);
-  capacity.holdsOldValues = () => false;
+  capacity.observe(() => ({ ...EMPTY_STORE, holdsOldValues: false }));
   capacity.refresh(670 * MIB);
   expect([heap.started, limitAfter(850)]).toEqual([1, 570]);
 });
@@ -246,22 +256,25 @@ test('objects that a collection finds during a snapshot lower the limit only if 
 test('the index for listings lowers the limit only by what packed keys have not paid for', () => {
   const { capacity, limitAfter } = fullNodeWithHeadroom();
   const [counted, used] = [670 * MIB, 400 * MIB];
-  capacity.packed = () => ({ counted, allocated: used, used, onAllNodes: counted, extraOnOlderNodes: 0 });
-  capacity.keyIndex = () => heap.aliveBytes - 30 * MIB;
+  capacity.observe(() => ({
+    ...EMPTY_STORE,
+    packed: { counted, allocated: used, used, onAllNodes: counted, extraOnOlderNodes: 0 },
+    keyIndex: heap.aliveBytes - 30 * MIB,
+  }));
   expect([30, 230, 430].map(limitAfter)).toEqual([901, 901, 806]);
 });
 
 test('large hashes lower the limit as they are stored, not at the next collection', () => {
   const { capacity, limitAfter } = fullNodeWithHeadroom();
   limitAfter(700);
-  capacity.uncounted = () => 200 * MIB;
+  capacity.observe(() => ({ ...EMPTY_STORE, uncounted: 200 * MIB }));
   capacity.refresh(670 * MIB);
   expect([capacity.limit(670 * MIB) / MIB, limitAfter(900)]).toEqual([485, 485]);
 });
 
 test('unused pages make a cache evict at most a quarter while another member has no headroom', () => {
   const { capacity, limitAfter } = fullNodeWithHeadroom();
-  capacity.membersHaveHeadroom = false;
+  capacity.setMembers(capacity.bytes, false);
   heap.unused = 300 * MIB;
   let counted = limitAfter(700) * MIB;
   for (let evictions = 0; evictions < 20; evictions++) counted = capacity.limit(counted);
@@ -270,7 +283,7 @@ test('unused pages make a cache evict at most a quarter while another member has
 
 test('deleting much off-heap data starts one collection, so that writes get its memory', () => {
   useLargeHeap(30);
-  const capacity = new HeapCapacity();
+  const capacity = new NodeCapacity();
   capacity.limit(0);
   Object.assign(heap, { count: 2, outside: 600 * MIB, started: 0 });
   for (const mib of [600, 450, 450]) capacity.refresh(mib * MIB);
@@ -279,12 +292,16 @@ test('deleting much off-heap data starts one collection, so that writes get its 
 
 test('packed keys that replace long strings do not raise the limit, and start a collection', () => {
   const { capacity, limitAfter } = fullNodeWithHeadroom();
-  capacity.holdsOldValues = () => true;
+  capacity.observe(() => ({ ...EMPTY_STORE, holdsOldValues: true }));
   heap.outside = 670 * MIB;
   const before = limitAfter(30);
   const used = 100 * MIB;
   heap.outside += used;
-  capacity.packed = () => ({ counted: used, allocated: used, used, onAllNodes: used, extraOnOlderNodes: 0 });
+  capacity.observe(() => ({
+    ...EMPTY_STORE,
+    packed: { counted: used, allocated: used, used, onAllNodes: used, extraOnOlderNodes: 0 },
+    holdsOldValues: true,
+  }));
   capacity.refresh(670 * MIB);
   expect([heap.started, limitAfter(30)]).toEqual([1, before]);
 });
