@@ -41,6 +41,10 @@ export class Identity implements ClientIdentity, Requester {
     return this.#connection.name;
   }
 
+  get noTouch(): boolean {
+    return this.#connection.noTouch;
+  }
+
   get replyBytes(): number {
     return this.#connection.replyBytes;
   }

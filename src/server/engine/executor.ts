@@ -192,11 +192,14 @@ export class Executor {
   /** `servesBlocked`: whether clients that block inside the entry are served after each request. */
   #complete(batch: Batch, run: RunAt, servesBlocked = false): void {
     this.#admission.release(batch.bytes);
+    const { usage } = this.#store.databases;
     const { requests } = batch;
     for (let at = 0; at < requests.length; at++) {
       const request = requests[at] as Request;
       meter.largeBytes = 0;
+      usage.noTouch = request.client.identity.noTouch === true;
       let outcome = run(request, at);
+      usage.noTouch = false;
       if (meter.largeBytes > 0 && outcome?.kind === 'replied')
         outcome = replied(outcome.repeated, meter.largeBytes);
       if (outcome !== null) reportOutcome(request, outcome);

@@ -53,6 +53,8 @@ export interface ClientIdentity {
    * according to what this node knows now or knew when the client connected.
    */
   readonly mayNeedPassword: boolean;
+  /** Set by CLIENT NO-TOUCH. */
+  readonly noTouch?: boolean;
   /** Null unless the client has a connection to this node. */
   readonly wait: ClientWait | null;
   /** Missing unless the client has a Redis connection to this node. */

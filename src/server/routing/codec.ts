@@ -64,7 +64,7 @@ const FORMAT_VERSION_WITH_TIMES = 5;
 const FORMAT_VERSION_WITH_NOTICES = 6;
 const FORMAT_VERSION_WITH_STREAMS = 6;
 const OUTCOMES_VERSION_WITH_NOTICE = 2;
-const SENDER_FLAG = { mayNeedPassword: 1, needsPosition: 2 } as const;
+const SENDER_FLAG = { mayNeedPassword: 1, needsPosition: 2, noTouch: 4 } as const;
 /**
  * For each forwarding format, the log entry format whose encoding of idempotency identifiers and watches it
  * uses.
@@ -113,6 +113,7 @@ export interface Sender {
   /** See {@link ClientIdentity.mayNeedPassword}. */
   readonly mayNeedPassword: boolean;
   readonly needsPosition?: true;
+  readonly noTouch?: true;
 }
 
 /**
@@ -196,8 +197,11 @@ export function encodeRequests(
     writer.varint(appliedIndex);
     const { mayNeedPassword, consistency } = client.identity;
     const needsPosition = format >= FORMAT_OF.forwardingChannel && consistency?.receivesPushes === true;
+    const noTouch = format >= FORMAT_OF.forwardingChannel && client.identity.noTouch === true;
     writer.byte(
-      (mayNeedPassword ? SENDER_FLAG.mayNeedPassword : 0) | (needsPosition ? SENDER_FLAG.needsPosition : 0),
+      (mayNeedPassword ? SENDER_FLAG.mayNeedPassword : 0) |
+        (needsPosition ? SENDER_FLAG.needsPosition : 0) |
+        (noTouch ? SENDER_FLAG.noTouch : 0),
     );
     if (format >= FORMAT_OF.databases) writer.varint(database);
     if (limits === null) return;
@@ -299,7 +303,8 @@ function readSender(reader: ByteReader): Sender | null {
   const appliedIndex = reader.varint('an index');
   const flags = reader.byte('the flags of a sender');
   if (user === undefined) return null;
-  const sender = { user, appliedIndex, mayNeedPassword: (flags & SENDER_FLAG.mayNeedPassword) !== 0 };
+  let sender: Sender = { user, appliedIndex, mayNeedPassword: (flags & SENDER_FLAG.mayNeedPassword) !== 0 };
+  if ((flags & SENDER_FLAG.noTouch) !== 0) sender = { ...sender, noTouch: true };
   return (flags & SENDER_FLAG.needsPosition) === 0 ? sender : { ...sender, needsPosition: true };
 }
 

@@ -42,6 +42,10 @@ export class ForwardedIdentity implements ClientIdentity, Requester {
     return this.#sender?.mayNeedPassword === true;
   }
 
+  get noTouch(): boolean {
+    return this.#sender?.noTouch === true;
+  }
+
   permitted(request: Request): Request {
     const sender = this.#sender;
     if (sender === null) return request;

@@ -62,9 +62,14 @@ const runDel: Run = (context, args, reply) => {
  */
 function runExists(uses: boolean): Run {
   return ({ keyspace, now }, args, reply) => {
+    const { usage } = keyspace;
+    const { noTouch } = usage;
+    // As in Redis, CLIENT NO-TOUCH does not apply to TOUCH.
+    usage.noTouch = false;
     let found = 0;
     for (const key of args.slice(1))
       if ((uses ? keyspace.get(key, now) : keyspace.inspect(key, now)) !== undefined) found++;
+    usage.noTouch = noTouch;
     reply.integer(found);
   };
 }

@@ -42,6 +42,8 @@ export class UsageClock {
   expiredParts = 0;
   /** Set during a prediction, whose accesses count neither for the usage of keys nor for tracking. */
   isPaused = false;
+  /** Set while a request of a client with CLIENT NO-TOUCH runs. */
+  noTouch = false;
   #milliseconds = 0;
   /** Seconds since 1970, modulo the clock's period. */
   #seconds = 0;
@@ -73,7 +75,7 @@ export class UsageClock {
 
   /** Returns the usage of a key after an access now. `usage`: its previous usage. */
   next(usage: number): number {
-    if (this.isPaused) return usage & USAGE_BITS;
+    if (this.isPaused || this.noTouch) return usage & USAGE_BITS;
     let counter = usage & COUNTER_MAX;
     if (secondsOf(usage) !== this.#seconds) counter = this.frequency(usage);
     if (counter < COUNTER_MAX && this.#chance(Math.max(0, counter - COUNTER_NEW) * LOG_FACTOR + 1)) counter++;
