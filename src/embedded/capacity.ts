@@ -142,16 +142,25 @@ function maxBytesError({ machine, settings }: Parts, bytes: number): StoreError 
 
 /** Evicts entries until the heap can hold `more` additional bytes. */
 export function freeHeap(parts: Parts, more: number, spared: ReadonlySet<string> = NO_KEYS): void {
-  const { machine, heap } = parts;
-  for (;;) {
-    const { bytes } = machine;
-    if (bytes + more <= heap.limit(bytes, bytes + more)) return;
-    if (evictNext(parts, spared) === undefined) throw heapFull(machine.bytes, more);
-  }
+  if (!tryToFreeHeap(parts, more, spared)) throw heapFull(parts.machine.bytes, more);
 }
 
-/** Returns the memory allowance of a command. `pending`: bytes of its arguments. */
-export function allowanceOf({ machine: { bytes }, heap }: Parts, pending: number): Allowance {
+function tryToFreeHeap(parts: Parts, more: number, spared: ReadonlySet<string>): boolean {
+  const { machine, heap } = parts;
+  while (machine.bytes + more > heap.limit(machine.bytes, machine.bytes + more))
+    if (evictNext(parts, spared) === undefined) return false;
+  return true;
+}
+
+/**
+ * Returns the memory allowance of a command. `pending`: bytes of its arguments. A script for which no memory
+ * can be freed still runs, as long as it adds no data.
+ */
+export function allowanceOf(parts: Parts, { write, runsScripts }: DataCommand, pending: number): Allowance {
+  const isFull = write && runsScripts === true && !tryToFreeHeap(parts, pending, NO_KEYS);
+  const { bytes } = parts.machine;
+  if (isFull) return allowanceWith(bytes, 0, 0);
+  const { heap } = parts;
   return allowanceFor(bytes, pending, heap.knownLimit(bytes) + heap.reserve / 2);
 }
 

@@ -86,7 +86,7 @@ export class Core implements Runner<'sync'> {
       this.writer.check();
       const { machine, order, now } = this.parts;
       const format = Math.max(versionFor(machine, command, args), this.writer.formatMin);
-      machine.readBytes = requestBytes(allowanceOf(this.parts, 0), machine.bytes);
+      machine.readBytes = requestBytes(allowanceOf(this.parts, command, 0), machine.bytes);
       machine.readIn(format, command, args, reply, at ?? now());
       if (reply.errorCode === 'OOM') throw readTooLarge(command.name, machine.readBytes);
       if (order !== null)

@@ -58,8 +58,8 @@ const noTracking = { used(): void {}, gone(): void {}, cleared(): void {} };
 function randomKey(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
   if (!machine.hasEvictable('size')) return undefined;
   for (let left = SAMPLES_MAX; left > 0; left--) {
-    const key = machine.sampleKeys('all', 1, Math.random)[0]?.key;
-    if (key !== undefined && !spared.has(key)) return key;
+    const key = machine.databases.at(0).sample('all', Math.random)?.key;
+    if (key !== undefined && !spared.has(key) && !machine.isPinned(key)) return key;
   }
   for (const key of allKeys(machine)) if (!spared.has(key) && !machine.isPinned(key)) return key;
   return undefined;

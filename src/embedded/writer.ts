@@ -6,7 +6,7 @@
  * A write first checks size limits, then opens the entry, removes expired entries and evicts others if
  * necessary. Only then does it change anything.
  */
-import { type Call, type DataCommand, keysOf, mayGrow } from '../store/command.ts';
+import { type Call, type DataCommand, keysOf, needsMemory } from '../store/command.ts';
 import { takeScriptUses } from '../store/commands/scripts.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
@@ -286,7 +286,7 @@ export class Writer {
   #executeWithinBudget(command: DataCommand, args: readonly string[], reply: ValueReply): boolean {
     const parts = this.#parts;
     const { machine, recent } = parts;
-    let allowance = this.#dryRunPassed ? null : allowanceOf(parts, lengthOf(args));
+    let allowance = this.#dryRunPassed ? null : allowanceOf(parts, command, lengthOf(args));
     for (;;) {
       machine.allowance = allowance;
       if (this.#dryRunPassed) machine.liftStepLimit();
@@ -322,11 +322,12 @@ export class Writer {
     // The command runs at the time of the log entry. It must not find keys that reads already treat as
     // expired.
     expireDue(parts);
-    if (mayGrow(command, args, parts.machine.databases.at(0))) {
+    const keyspace = parts.machine.databases.at(0);
+    if (needsMemory(command, args, keyspace, 'full')) {
       freeHeap(parts, lengthOf(args));
       if (maxBytes !== Infinity) freeBytesFor(parts, keysOf(command, args), lengthOf(args));
       if (maxEntries !== Infinity) freeEntriesFor(parts, command, args);
-    } else if (command.takesLittle === true) freeHeap(parts, lengthOf(args));
+    } else if (needsMemory(command, args, keyspace, 'exhausted')) freeHeap(parts, lengthOf(args));
   }
 
   /**
@@ -500,7 +501,10 @@ export class Writer {
 
 function takesMemory(operation: Operation): boolean {
   if (isPut(operation)) return operation.value !== null;
-  return operation.command.flags.includes('denyoom') || operation.command.takesLittle === true;
+  return (
+    operation.command.runsScripts === true ||
+    needsMemory(operation.command, operation.args, null, 'exhausted')
+  );
 }
 
 function lengthOf(args: readonly string[]): number {

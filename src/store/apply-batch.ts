@@ -80,7 +80,7 @@ interface EntryTarget {
   skipMessage(call: Call): void;
   put(key: string, value: string | CompressedString, expiresAt: number): void;
   expire(keys: readonly string[], database: number): void;
-  evict(keys: readonly string[], database: number): void;
+  evict(keys: readonly string[], database: number, needsTtl?: boolean): void;
 }
 
 /**
@@ -133,7 +133,7 @@ export function applyOperations(
       if (verdict === 'stop') return;
       if (!verdict) skip(store, run);
       else if (run.kind === 'expire') store.expire(run.keys, database);
-      else if (run.kind === 'evict') store.evict(run.keys, database);
+      else if (run.kind === 'evict') store.evict(run.keys, database, run.needsTtl);
       else if (run.kind === 'put') store.put(run.key, run.value, run.expiresAt);
       else if (run.kind === 'wait') wait(store, { ...run, database }, ticket, at, filter);
       else if (run.kind !== 'command' || !runForOwnClient(store, ticket, run))

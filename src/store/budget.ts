@@ -18,6 +18,7 @@ import { ReplyBuffer } from './recording.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import type { Context } from './context.ts';
 import { FORMAT_OF } from './entry-format.ts';
+import type { DataLimits } from './replicated/memory.ts';
 import { REQUEST_LIMIT_DEFAULT, REQUEST_LIMIT_SETTING } from './replicated/settings.ts';
 
 /** The memory budget that a request gets even when the node's memory is full. */
@@ -64,6 +65,8 @@ export interface Allowance {
   readonly heldBytes: number;
   /** The part of the limits that only exists because data is off-heap. Deleting that data frees no heap. */
   readonly offHeapBytes: number;
+  /** Has no effect before log format 11. */
+  readonly limits?: DataLimits;
 }
 
 export const UNLIMITED: Allowance = {

@@ -6,6 +6,7 @@ import type { Context } from './context.ts';
 import { CommandRejection } from './errors.ts';
 import { forEachKey, type KeyDeclaration } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
+import type { MemoryState } from './replicated/memory.ts';
 import type { ReplyWriter } from './reply.ts';
 import type { Split } from './slots/split.ts';
 import { discardBorrower } from './types/working-buffer.ts';
@@ -198,10 +199,20 @@ export interface DataCommand extends CommandSpec {
    */
   readonly takesLittle?: true;
   /**
-   * Whether this call of a `denyoom` command would add no data to the keyspace, so that it may run when
-   * memory is full. The arguments may be malformed.
+   * Whether this call of a `denyoom` or `takesLittle` command would add no data to the keyspace, so that it
+   * may run when memory is full. The arguments may be malformed.
    */
   readonly addsNothing?: (args: readonly string[], keyspace: Keyspace) => boolean;
+  /**
+   * Lets a leader accept the write although its disk is nearly full. The default follows from the flags of
+   * its keys: see `commands/rows.ts`.
+   * - `flush`: even with the last free space, because the next snapshot is certain to be smaller.
+   * - `accepted`: until then.
+   * - `ifShrinks`: only if it removes data, because workers that poll an empty queue would fill the log.
+   */
+  readonly onFullDisk?: 'flush' | 'accepted' | 'ifShrinks' | undefined;
+  /** Returns about the length to which a call pads its string. The arguments may be malformed. */
+  readonly paddedLength?: (args: readonly string[]) => number;
   /**
    * Lets the command run without an undo log and a reply buffer when it is sent alone. That is only an
    * optimisation, so omitting it is always safe. The value says why the command needs neither:
@@ -260,9 +271,26 @@ export function commandInFormat(command: DataCommand, format: number): DataComma
   return legacy === undefined || format >= legacy.before ? command : { ...command, ...legacy };
 }
 
-/** Whether the call must be rejected when memory is full. */
-export function mayGrow(command: DataCommand, args: readonly string[], keyspace: Keyspace): boolean {
-  return command.flags.includes('denyoom') && command.addsNothing?.(args, keyspace) !== true;
+/**
+ * Whether the call must be rejected in this state of the memory. A script is not, but the calls that it makes
+ * are. `keyspace`: null if the data that the call will meet is not known.
+ */
+export function needsMemory(
+  command: DataCommand,
+  args: readonly string[],
+  keyspace: Keyspace | null,
+  state: MemoryState,
+): boolean {
+  if (state === 'available') return false;
+  const allocates =
+    command.flags.includes('denyoom') || (state === 'exhausted' && command.takesLittle === true);
+  return allocates && (keyspace === null || command.addsNothing?.(args, keyspace) !== true);
+}
+
+/** Whether the command returns the elements that it removes from its first key. */
+export function isPop({ keySpecs }: Pick<CommandSpec, 'keySpecs'>): boolean {
+  const flags = keySpecs[0]?.flags;
+  return flags !== undefined && flags.includes('delete') && flags.includes('access');
 }
 
 /** Whether the command may block with these arguments. */

@@ -3,6 +3,7 @@ import { rejectWith, WRONG_TYPE } from './errors.ts';
 import type { Entry } from './keyspace/entry.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { DenialReason, EventClass } from './keyspace/listener.ts';
+import { type DataLimits, type MemoryState, memoryStateOf, NO_DATA_LIMITS } from './replicated/memory.ts';
 import type { MetaTable } from './replicated/meta.ts';
 import { ScriptBudget } from './script-budget.ts';
 import { CountedSketches } from './types/hyperloglog.ts';
@@ -62,6 +63,8 @@ export interface Context extends StateView {
   readonly canRollBack: boolean;
   /** Whether the command is a read whose reply is not stored, so that it may differ between nodes. */
   readonly isLocalRead?: boolean;
+  /** Those of the entry. Missing in the commands of a script. */
+  readonly dataLimits?: DataLimits;
   /** Whether a script has called the command. */
   readonly isInScript?: true;
   /**
@@ -110,6 +113,7 @@ export class StoreContext extends StateView implements Context {
   user: string | null = null;
   rejections = 0;
   isLocalRead = false;
+  dataLimits: DataLimits = NO_DATA_LIMITS;
   /** Whether the running command may block its client, and what the client then waits for. */
   mayWait = false;
   waits: Wait | null = null;
@@ -251,6 +255,10 @@ export function changeAs<C extends Collection>(
 /** For values that a write reads outside of its keys: see `TransactionTable.input`. */
 export function inputOf<Value extends Input>({ shard }: Pick<Context, 'shard'>, value: Value): Value {
   return shard.transactions.input(value);
+}
+
+export function memoryStateIn({ databases, meta, dataLimits = NO_DATA_LIMITS }: Context): MemoryState {
+  return memoryStateOf(databases, meta, dataLimits);
 }
 
 /** Removes an existing key, and emits its `del` event. */

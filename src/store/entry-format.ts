@@ -121,6 +121,12 @@ export const FORMAT_OF = {
   forwardingChannel: 11,
   /** Nodes report the numbers of their subscribers to each other. */
   subscriberCounts: 11,
+  /** An entry carries the data limit, at which scripts behave as they do at `maxmemory`. */
+  dataLimits: 11,
+  /**
+   * An eviction under a `volatile` policy spares the keys that have lost their TTL since they were chosen.
+   */
+  volatileEvictions: 11,
 } as const;
 
 /** Newest format that this release reads. */

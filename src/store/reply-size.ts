@@ -2,7 +2,7 @@
  * Predicts the size of a reply from the applied data, to decide how many requests of a client may run
  * together. The estimate of a command's time cannot serve: it is zero for a GET of any size.
  */
-import { type Call, keysOf, mayWait } from './command.ts';
+import { type Call, isPop, keysOf, mayWait } from './command.ts';
 import { estimatedSteps, wholeValues } from './estimate.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { StateMachine } from './state-machine.ts';
@@ -20,22 +20,15 @@ const TRIAL_STEPS_MAX = 300_000;
  */
 const BLOCKING_POP = { share: 1 / 32, bytesMax: 64 * 1024 } as const;
 
-/** The commands that extend a value to the offset after their key. */
-const BYTES_PER_OFFSET: Readonly<Record<string, number>> = { setbit: 1 / 8, setrange: 1 };
-
 /** Returns null for a write whose reply holds no stored data, as far as its row shows. */
 export function expectedReplyBytes(store: StateMachine, call: Call, database: number): number | null {
   const { command, args } = call;
-  if (command.write) return isPop(call) ? poppedBytes(store.databases.at(database), call) : null;
+  if (command.write) return isPop(command) ? poppedBytes(store.databases.at(database), call) : null;
   const keyspace = store.databases.at(database);
   const steps = estimatedSteps(command, args, keyspace);
   if (command.group === 'scripting') return steps;
   const bound = Math.max(steps, wholeValues(command, args, keyspace));
   return bound <= SMALL_VALUE_BYTES ? bound : store.measureRead(call, database, TRIAL_STEPS_MAX);
-}
-
-function isPop({ command: { keySpecs } }: Call): boolean {
-  return keySpecs.length > 0 && keySpecs[0]?.flags[2] === 'delete' && keySpecs[0].flags[1] === 'access';
 }
 
 function poppedBytes(keyspace: Keyspace, { command, args }: Call): number {
@@ -60,11 +53,10 @@ function elementCount(value: Collection): number {
 export function addedBytes(store: StateMachine, { command, args }: Call, database: number): number {
   let bytes = 0;
   for (let at = 2; at < args.length; at++) bytes += (args[at] as string).length;
-  if (command.estimate === undefined || command.group === 'scripting') return bytes;
-  const keyspace = store.databases.at(database);
-  if (command.keySpecs.length > 1) return bytes + estimatedSteps(command, args, keyspace);
-  const offsetBytes = (BYTES_PER_OFFSET[command.name] ?? 0) * Number(args[2]);
-  return offsetBytes > 0
-    ? bytes + Math.max(0, Math.ceil(offsetBytes) - wholeValues(command, args, keyspace))
-    : bytes;
+  const padded = command.paddedLength?.(args) ?? 0;
+  if (padded > 0)
+    return bytes + Math.max(0, Math.ceil(padded) - wholeValues(command, args, store.databases.at(database)));
+  if (command.estimate === undefined || command.group === 'scripting' || command.keySpecs.length < 2)
+    return bytes;
+  return bytes + estimatedSteps(command, args, store.databases.at(database));
 }

@@ -82,9 +82,7 @@ describe('a locked slot', () => {
     const { store } = shard;
     shard.run('MSET', 'a', '1', 'c', '1');
     prepare(shard, []);
-    let drawn = 0;
-    const sampled = store.sampleKeys('all', 50, () => (drawn++ * 0.137) % 1);
-    expect(new Set(sampled.map(({ key }) => key))).toEqual(new Set('c'));
+    expect([store.isEvictable('a'), store.isEvictable('c')]).toEqual([false, true]);
     inEntry(shard, () => store.evict(['a', 'c']));
     expect([store.peek('a'), store.peek('c')]).toEqual(['1', undefined]);
   });

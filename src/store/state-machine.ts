@@ -47,6 +47,7 @@ import { invariant } from './base/invariant.ts';
 import { UNSETTLED } from './keyspace/keyspace.ts';
 import { type WaitingCall, WaitingCalls } from './waiting-calls.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, timeOfKey } from './replicated/exactly-once.ts';
+import { NO_DATA_LIMITS } from './replicated/memory.ts';
 import { unmetPrecondition } from './preconditions.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import type { RequestFilter } from './skipping.ts';
@@ -143,7 +144,7 @@ export class StateMachine extends StoreState {
     this.reads.format = Math.max(this.reads.format, format);
     this.databases.useFormat(format);
     this.writes.scripts.renew();
-    this.#writeBudget.allow(format >= FORMAT_OF.budgets ? UNLIMITED : null);
+    this.allowance = null;
     this.databases.usage.now = this.logTime;
     this.databases.reportsOverwrites = namesOverwrites(this.meta.get('settings', NOTIFY_SETTING) ?? '');
   }
@@ -153,7 +154,9 @@ export class StateMachine extends StoreState {
    * these limits, so a caller may set them there only if it leaves aborted requests out of the log.
    */
   set allowance(allowance: Allowance | null) {
-    this.#writeBudget.allow(allowance ?? (this.writes.format >= FORMAT_OF.budgets ? UNLIMITED : null));
+    const { format } = this.writes;
+    this.#writeBudget.allow(allowance ?? (format >= FORMAT_OF.budgets ? UNLIMITED : null));
+    this.writes.dataLimits = (format >= FORMAT_OF.dataLimits ? allowance?.limits : null) ?? NO_DATA_LIMITS;
   }
 
   /**
@@ -280,6 +283,7 @@ export class StateMachine extends StoreState {
 
   #reject(reply: ReplyWriter, error: string): null {
     this.writes.rejections += 1;
+    this.#dryRunGrowth = 0;
     reply.error(error);
     return null;
   }
@@ -541,12 +545,13 @@ export class StateMachine extends StoreState {
     transfer.expiredAfter(lastChange);
   }
 
-  /** Removes keys that the leader has chosen, to free memory. */
-  evict(keys: readonly string[], database = 0): void {
+  /** Removes keys that the leader has chosen, to free memory. `needsTtl`: spares those without a TTL. */
+  evict(keys: readonly string[], database = 0, needsTtl = false): void {
     invariant(this.entry !== 0, 'cannot evict keys outside an entry');
     const keyspace = this.databases.at(database);
     for (const key of keys) {
       this.databases.writeNumber++;
+      if (needsTtl && keyspace.peek(key)?.expiresAt === 0) continue;
       if (this.isEvictable(key, database, this.writes.format) && keyspace.delete(key, 'evicted'))
         keyspace.notify('e', 'evicted', key);
     }

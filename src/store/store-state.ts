@@ -17,21 +17,11 @@ import { PLAIN } from './keyspace/usage.ts';
 import type { Value } from './types/value.ts';
 import type { ChunkReader } from './migration/chunk-reader.ts';
 import type { OutgoingMigration, Position } from './slots/state.ts';
-import type { DatabaseKey, Layout } from './keyspace/databases.ts';
+import type { Layout } from './keyspace/databases.ts';
 import { settings } from './replicated/settings.ts';
 import { type Census, censusOf } from './census.ts';
 import { emptyState, type ReplicatedState, StateView } from './replicated-state.ts';
 import { cachedScriptCount } from './scripts/cache.ts';
-
-/** Access statistics of a key on this node. */
-export interface KeyUse extends DatabaseKey {
-  readonly bytes: number;
-  readonly idleSeconds: number;
-  /** As OBJECT FREQ reports it. */
-  readonly frequency: number;
-  /** In ms since 1970, or 0 if the key has no TTL. */
-  readonly expiresAt: number;
-}
 
 /** Only log entries may change the state that it exposes. */
 export class StoreState extends StateView {
@@ -271,29 +261,6 @@ export class StoreState extends StateView {
     });
   }
 
-  /**
-   * Returns a few random keys from all databases, with the statistics that eviction chooses by. See
-   * `Keyspace.sample`.
-   */
-  sampleKeys(from: 'all' | 'expiring', count: number, random: () => number): KeyUse[] {
-    const { usage } = this.databases;
-    const found: KeyUse[] = [];
-    for (let left = count; left > 0; left--) {
-      const keyspace = this.databases.pick(from === 'all' ? 'size' : from, random());
-      const entry = keyspace.sample(from, random);
-      if (entry === undefined || !this.isEvictable(entry.key, keyspace.database, this.format)) continue;
-      found.push({
-        database: keyspace.database,
-        key: entry.key,
-        bytes: keyspace.bytesOf(entry),
-        idleSeconds: usage.idleSeconds(entry.usage),
-        frequency: usage.frequency(entry.usage),
-        expiresAt: entry.expiresAt,
-      });
-    }
-    return found;
-  }
-
   /** Whether the key has a lease or is a lock. Such keys are never evicted. */
   isPinned(key: string, database = 0): boolean {
     const keyspace = this.databases.at(database);
@@ -310,7 +277,7 @@ export class StoreState extends StateView {
    * Before log format 8, keys of slots that this shard does not own are not evicted, because their eviction
    * could not be reported: see `shard/withheld-events.ts`.
    */
-  protected isEvictable(key: string, database: number, format: number): boolean {
+  isEvictable(key: string, database = 0, format: number = this.format): boolean {
     if (this.shard.transactions.lockOfKey(key) !== undefined || this.shard.transfer.isReadOnly) return false;
     return (format >= FORMAT_OF.migrationReports || !this.shard.hides(key)) && !this.isPinned(key, database);
   }

@@ -48,8 +48,8 @@ import {
   unlessAbandoned,
   unreadable,
 } from './request.ts';
-import { type AcceptedWrites, onlyDeletes } from './deletions.ts';
-import { dryRunRequests } from './dry-run.ts';
+import { type AcceptedWrites, isAcceptedOnFullDisk } from './deletions.ts';
+import { dryRunRequests, shrinksData } from './dry-run.ts';
 import { type LockChanges, SlotLocks } from './slot-locks.ts';
 import { type SliceLimit, SlotWaits, type Verdict } from './slot-waits.ts';
 
@@ -117,6 +117,11 @@ export class Admission {
   /** Whether this shard rejects requests until it is recovered. */
   get isShardStale(): boolean {
     return mayBeStale(this.#store.shard, this.#clusterId);
+  }
+
+  /** Lease time must not advance meanwhile. */
+  get mayRejectRenewals(): boolean {
+    return (this.#disk?.acceptedWrites ?? 'all') !== 'all' || this.isShardStale;
   }
 
   reserve(bytes: number): void {
@@ -278,11 +283,17 @@ export class Admission {
   keepDeletions(batch: WriteBatch, now: () => number): boolean {
     const accepted = this.#disk?.acceptedWrites ?? 'all';
     if (accepted === 'all' || accepted === 'none') return false;
-    const deletes = (request: Request): boolean => !batch.skips(request) && onlyDeletes(request, accepted);
+    const shrinks = (request: Request): boolean =>
+      shrinksData(this.#store, request, now(), this.eviction.allowance() ?? UNLIMITED);
+    const kept = new Set(
+      batch.requests.filter(
+        (request) => !batch.skips(request) && isAcceptedOnFullDisk(request, accepted, shrinks),
+      ),
+    );
     const expires = accepted === 'deletions' && this.#store.hasDue(now());
-    if (!expires && !batch.requests.some(deletes)) return false;
+    if (!expires && kept.size === 0) return false;
     for (const [at, request] of batch.requests.entries()) {
-      if (!isWrite(request) || batch.skips(request) || deletes(request)) continue;
+      if (!isWrite(request) || batch.skips(request) || kept.has(request)) continue;
       if (isRetry(request)) markNotRun(batch, request, NOT_LEADER);
       else this.#replace(batch, at, rejectedWith(diskFull(), request));
     }

@@ -1,8 +1,6 @@
 /**
- * Protects a cluster whose upgrade to cluster version 8 is not finalized. Its log entries carry no allowance
- * (resource limit), so nothing can stop a request once it is in the log. The leader therefore dry-runs risky
- * requests and rolls them back. This is no guarantee: a dry run sees the state before the writes that are in
- * flight.
+ * The leader tries a request and rolls it back, to decide whether to propose it. This is no guarantee: a dry
+ * run sees the state before the writes that are in flight.
  */
 import { type Allowance, isBounded } from '../../store/budget.ts';
 import type { Call } from '../../store/command.ts';
@@ -20,7 +18,11 @@ export interface DryRunResult {
   readonly growth: number;
 }
 
-/** `allowanceAfter`: returns what a request may take when the data have grown by this many bytes. */
+/**
+ * Protects a cluster whose upgrade to cluster version 8 is not finalized. Its log entries carry no allowance,
+ * so nothing can stop a request once it is in the log. `allowanceAfter`: returns what a request may take when
+ * the data have grown by this many bytes.
+ */
 export function dryRunRequests(
   store: StateMachine,
   requests: readonly Request[],
@@ -46,11 +48,38 @@ export function dryRunRequests(
   return { errors, growth };
 }
 
+/** Whether the request's writes to keys leave less data. */
+export function shrinksData(
+  store: StateMachine,
+  request: Request,
+  time: number,
+  allowance: Allowance,
+): boolean {
+  const calls = callsOf(request).filter((call) => changesKeys(call) || call.command === selectedCommand);
+  let shrinks = false;
+  store.dryRun(time, (grown) => {
+    store.allowance = allowance;
+    shrinks =
+      store.executeTransaction(calls, [], noReply, undefined, request.database) === null && grown() < 0;
+  });
+  return shrinks;
+}
+
+/** Commands without keys use little memory, and some change state that can't be rolled back. */
+function changesKeys(call: Call): boolean {
+  const { command } = call;
+  if (runsWritingScript(call)) return true;
+  return (
+    command.write &&
+    hasKeys(command) &&
+    command.wrappedCommand === undefined &&
+    command.controlsTransaction !== true
+  );
+}
+
 function isRisky(call: Call, room: number): boolean {
   const { command, args } = call;
   if (runsWritingScript(call)) return true;
-  // Commands without keys use little memory, and some change state that can't be rolled back.
-  if (!command.write || !hasKeys(command) || command.wrappedCommand !== undefined) return false;
-  if (command.controlsTransaction === true) return false;
+  if (!changesKeys(call)) return false;
   return command.direct === 'checked' || command.direct === 'short' || !isBounded(command, args, room);
 }

@@ -3,15 +3,13 @@
  * the smallest node.
  *
  * If the policy allows it, keys are evicted. The leader chooses them from its own access statistics, and the
- * log carries their names, so every node evicts the same keys at the same log position. As in Redis, the
- * leader samples a few random keys (`maxmemory-samples`) and picks the best candidate under the policy. Keys
- * are evicted by the entries that need the memory, so usage can exceed the limit by the content of one or two
- * entries.
+ * log carries their names, so every node evicts the same keys at the same log position. See
+ * `eviction-pool.ts`. Keys are evicted by the entries that need the memory, so usage can exceed the limit by
+ * the content of one or two entries.
  *
- * If nothing may be evicted, the leader rejects commands that need memory before they reach the log. Scripts,
- * and commands that use little memory and may be needed to free some, are accepted until the heap's reserve,
- * or its pages, are used up. What an accepted request may allocate is limited by the allowance in its entry:
- * see `store/budget.ts`.
+ * If nothing may be evicted, the leader rejects commands that need memory before they reach the log. A script
+ * applies the same rule to its commands, by the limits in its entry: see `store/replicated/memory.ts`. What
+ * an accepted request may allocate is limited by the allowance in its entry: see `store/budget.ts`.
  */
 import type { NodeCapacity } from '../../memory/node-capacity.ts';
 import {
@@ -22,15 +20,23 @@ import {
   requestBytes,
   UNLIMITED,
 } from '../../store/budget.ts';
-import { mayGrow } from '../../store/command.ts';
+import { needsMemory } from '../../store/command.ts';
 import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { settingError } from '../../store/commands/settings.ts';
-import { evictionPolicy, excessBytes, mayEvict } from '../../store/replicated/memory.ts';
-import { Random } from '../../store/base/random.ts';
-import { settings, type EvictionPolicy } from '../../store/replicated/settings.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
+import type { DatabaseKey } from '../../store/keyspace/databases.ts';
+import {
+  type DataLimits,
+  excessBytes,
+  mayEvict,
+  type MemoryState,
+  memoryStateOf,
+  NO_DATA_LIMITS,
+} from '../../store/replicated/memory.ts';
+import { settings } from '../../store/replicated/settings.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
-import type { KeyUse } from '../../store/store-state.ts';
-import type { Request } from './request.ts';
+import { EvictionPool } from './eviction-pool.ts';
+import { callsOf, type Request } from './request.ts';
 import { outOfMemory } from '../errors.ts';
 
 /**
@@ -38,8 +44,6 @@ import { outOfMemory } from '../errors.ts';
  * more.
  */
 const KEYS_MAX = 1000;
-/** Samples in a row without a new key after which the search ends. */
-const EMPTY_SAMPLES_MAX = 16;
 
 /** How much data a heap can hold. */
 export type HeapLimits = Pick<
@@ -59,7 +63,7 @@ export interface EvictionOptions {
 
 export class Eviction {
   readonly #options: EvictionOptions;
-  readonly #random = new Random();
+  readonly #pool: EvictionPool;
   /**
    * The write number at which all sampled keys were in locked slots. Eviction pauses until the next write.
    */
@@ -67,7 +71,7 @@ export class Eviction {
 
   constructor(options: EvictionOptions) {
     this.#options = options;
-    this.#random.seed(1, 1);
+    this.#pool = new EvictionPool(options.store);
   }
 
   /** Bytes that keys and values may take. */
@@ -101,6 +105,16 @@ export class Eviction {
     return counted + more - heap.limit(counted);
   }
 
+  /** Returns the limits for the next entry. */
+  dataLimits(): DataLimits {
+    const { store, heap } = this.#options;
+    if (heap === null) return NO_DATA_LIMITS;
+    const fullBytes = Math.floor(Math.min(this.#heapLimit, NO_DATA_LIMITS.fullBytes - heap.reserve));
+    // The pages that eviction frees count as used until V8 collects them.
+    const isOutOfPages = heap.outOfPages && !mayEvict(store, store.meta) && this.#beyondHeap(0) > 0;
+    return { fullBytes, exhaustedBytes: isOutOfPages ? 0 : fullBytes + Math.floor(heap.reserve) };
+  }
+
   /**
    * Returns the resource limit for the requests of an entry; null if there is none. `expected`: bytes by
    * which the data will have grown by then.
@@ -126,30 +140,28 @@ export class Eviction {
   memoryError(request: Request, bytes: number): string | null {
     if (request.kind !== 'command' && request.kind !== 'transaction') return null;
     if (request.kind === 'command' && !request.command.write) return null;
-    const { store, heap } = this.#options;
-    const { meta } = store;
+    const { store, pendingBytes } = this.#options;
     if (request.kind === 'command' && request.command.name === 'config|set')
       return this.#maxmemoryError(request.args);
     const beyondHeap = this.#beyondHeap(bytes);
-    if (beyondHeap <= 0 && excessBytes(store, meta) <= 0) return null;
-    const calls = request.kind === 'command' ? [request] : request.calls;
+    if (beyondHeap <= 0 && excessBytes(store, store.meta) <= 0) return null;
+    // A cache is here all the time, and each look at the limit of a full heap measures it again.
+    if (beyondHeap <= (this.#options.heap?.reserve ?? 0) && mayEvict(store, store.meta)) return null;
+    const state = memoryStateOf(store, store.meta, this.dataLimits(), pendingBytes() + bytes);
+    return this.#needsMemory(request, bytes, state) ? outOfMemory() : null;
+  }
+
+  #needsMemory(request: Request, bytes: number, state: MemoryState): boolean {
+    const { store } = this.#options;
+    const calls = callsOf(request);
+    if (state === 'exhausted') {
+      // Every node has to hold the arguments, even those of a request that frees memory.
+      if (bytes > REQUEST_BYTES_MIN) return true;
+      if (store.format < FORMAT_OF.dataLimits && calls.some(runsWritingScript)) return true;
+    }
     // In a transaction, earlier commands may change what a later one adds.
-    const grows =
-      request.kind === 'command'
-        ? mayGrow(request.command, request.args, store.databases.at(request.database ?? 0))
-        : calls.some(({ command }) => command.flags.includes('denyoom'));
-    const evicts = mayEvict(store, meta);
-    // Eviction may not keep up with incoming writes. The pages that it frees count as used until V8 collects
-    // them.
-    const exhausted = heap !== null && (beyondHeap > heap.reserve || (heap.outOfPages && !evicts));
-    // Every node has to hold the arguments, even those of a request that frees memory.
-    if (exhausted)
-      return grows ||
-        bytes > REQUEST_BYTES_MIN ||
-        calls.some((call) => call.command.takesLittle === true || runsWritingScript(call))
-        ? outOfMemory()
-        : null;
-    return grows && !evicts ? outOfMemory() : null;
+    const keyspace = request.kind === 'command' ? store.databases.at(request.database ?? 0) : null;
+    return calls.some(({ command, args }) => needsMemory(command, args, keyspace, state));
   }
 
   /** Returns the error for a `maxmemory` that exceeds the capacity of the nodes; otherwise `null`. */
@@ -169,56 +181,12 @@ export class Eviction {
   /**
    * Returns the keys to evict with an entry of `requests` requests; none while memory is within the limit.
    */
-  choose(requests: number): KeyUse[] {
+  choose(requests: number): DatabaseKey[] {
     const { store } = this.#options;
-    const { meta } = store;
-    let excess = this.#excess();
-    if (excess <= 0 || !mayEvict(store, meta)) return [];
-    const policy = evictionPolicy(meta);
-    const samples = Number(store.setting('maxmemory-samples'));
-    const most = Math.max(KEYS_MAX, 2 * requests);
-    const chosen = new Map<string, KeyUse>();
-    for (let vain = 0; excess > 0 && chosen.size < most && vain < EMPTY_SAMPLES_MAX; ) {
-      const found = store.sampleKeys(policy.startsWith('volatile') ? 'expiring' : 'all', samples, () =>
-        this.#random.next(),
-      );
-      let worst: KeyUse | undefined;
-      for (const use of found)
-        if (
-          !chosen.has(nameOf(use)) &&
-          (worst === undefined || evictionScore(policy, use) < evictionScore(policy, worst))
-        )
-          worst = use;
-      if (worst === undefined) vain += 1;
-      else {
-        vain = 0;
-        chosen.set(nameOf(worst), worst);
-        excess -= worst.bytes;
-      }
-    }
-    if (chosen.size === 0 && store.shard.transactions.size > 0) this.#pausedAt = store.writeNumber;
-    return [...chosen.values()];
-  }
-}
-
-function nameOf({ database, key }: KeyUse): string {
-  return `${database} ${key}`;
-}
-
-/** Keys with the lowest score are evicted first. */
-function evictionScore(policy: EvictionPolicy, { idleSeconds, frequency, expiresAt }: KeyUse): number {
-  switch (policy) {
-    case 'volatile-lru':
-    case 'allkeys-lru':
-      return -idleSeconds;
-    case 'volatile-lfu':
-    case 'allkeys-lfu':
-      return frequency;
-    case 'volatile-ttl':
-      return expiresAt;
-    case 'volatile-random':
-    case 'allkeys-random':
-    case 'noeviction':
-      return 0;
+    const excess = this.#excess();
+    if (excess <= 0 || !mayEvict(store, store.meta)) return [];
+    const chosen = this.#pool.take(excess, Math.max(KEYS_MAX, 2 * requests));
+    if (chosen.length === 0 && store.shard.transactions.size > 0) this.#pausedAt = store.writeNumber;
+    return chosen;
   }
 }

@@ -26,7 +26,7 @@ export class LeaseClock {
   #pausedAt = Infinity;
   #cancelTimer: (() => void) | null = null;
 
-  /** `propose`: ensures that an entry is proposed. `isStopped`: whether renewals are being rejected. */
+  /** `propose`: ensures that an entry is proposed. `isStopped`: whether renewals may be rejected. */
   constructor(store: StateMachine, clock: Clock, propose: () => void, isStopped = (): boolean => false) {
     this.#store = store;
     this.#clock = clock;
@@ -50,6 +50,7 @@ export class LeaseClock {
 
   /** Proposes an entry if a tick is due, or sets a timer if one is due soon. Leader only. */
   check(): void {
+    if (this.#isStopped()) this.#since = null;
     const nextDue = this.#nextDue;
     if (nextDue === Infinity || this.#pausedAt !== Infinity || this.#cancelTimer !== null) return;
     const interval = Math.min(TICK_INTERVAL_MS, Math.max(TICK_INTERVAL_MS_MIN, nextDue));

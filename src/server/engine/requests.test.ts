@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { asIndex, asTerm, type Entry, EntryType, type Rejection } from '../../raft/types.ts';
 import { decodeBatch } from '../../store/encoding/batch.ts';
-import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommands } from '../../store/table.ts';
@@ -989,7 +989,31 @@ describe('when the heap is full', () => {
   const script = (): Request => command(['EVAL', "return redis.call('INCR', KEYS[1])", '1', 'counter']);
   const set = (...args: string[]): Request => command(['CONFIG', 'SET', ...args]);
 
-  test('rejects commands that need memory, but allows reads, deletions and expiry, and scripts until the memory reserve is used up', () => {
+  test('a script may use the reserve only after a write, and may delete when that is used up too', () => {
+    const lua = (...lines: string[]): Request =>
+      command([
+        'EVAL',
+        `${lines.map((line) => `redis.call('${line.replaceAll(' ', "','")}')`).join(' ')} return 1`,
+        '0',
+      ]);
+    entryFormat = FORMAT_MAX;
+    run(command('MSET a 1 b 1 c 1'), command('SET lock 1 EX 1000'));
+    room = { bytes: 1, reserve: 10_000 };
+    expect(run(lua('SET d 1'), lua('DEL a', 'SET d 1'))).toEqual(['-OOM', ':1']);
+    room = { bytes: 1, reserve: 0 };
+    const { scriptCount } = store;
+    expect(run(lua('DEL b', 'SET e 1'), lua('EXPIRE b 100'), command('GET b'))).toEqual([
+      '-OOM',
+      '-OOM',
+      '1',
+    ]);
+    expect(run(lua('EXPIRE lock 2000'), lua('DEL lock'), command('EXPIRE c 0'))).toEqual([':1', ':1', ':1']);
+    expect([store.size, store.scriptCount]).toEqual([2, scriptCount]);
+    expect(follower().digest()).toBe(store.digest());
+  });
+
+  test('before cluster version 11, allows scripts and expiry until the reserve is used up', () => {
+    entryFormat = FORMAT_OF.dataLimits - 1;
     run(command('SET a 1'), command('SET b 1'));
     room = { bytes: store.bytes, reserve: 10_000 };
     expect(run(command('SET c 1'), command('GET a'), command('EXPIRE a 100'))).toEqual(['-OOM', '1', ':1']);
@@ -1021,8 +1045,8 @@ describe('when the heap is full', () => {
         stored += run(...Array.from({ length: 20 }, (_, at) => fills(20 * round + at))).filter(
           (reply) => reply !== '-OOM',
         ).length;
-      expect(stored).toBe(11);
-      expect(store.size).toBe(11);
+      expect(stored).toBe(format === FORMAT_MAX ? 10 : 11);
+      expect(store.size).toBe(stored);
       // On average, several scripts have shared an entry.
       expect(log.length).toBeLessThan(50);
       expect(follower().digest()).toBe(store.digest());

@@ -5,7 +5,7 @@ import type { Alarm, NodeStatus } from '../status.ts';
 const ADDRESSES = 'correct operator/cluster.json if an address has changed, and run kvorum apply';
 const SETTINGS = 'put what you want to keep into operator/kvorum.conf, and run kvorum apply';
 const MEMORY =
-  'delete keys, or change memory, maxmemory or maxmemory-policy in operator/kvorum.conf and run kvorum apply';
+  'delete keys, or raise memory and any maxmemory in operator/kvorum.conf and run kvorum apply; only for a cache, set maxmemory-policy instead';
 const REPLACE = 'stop it, move its data directory away, and run kvorum apply';
 
 const REMEDIES: Readonly<Record<string, string>> = {

@@ -289,9 +289,21 @@ function onlyGets(args: readonly string[]): boolean {
   return true;
 }
 
+function paddedLength(args: readonly string[]): number {
+  let bits = 0;
+  for (let at = 2; at + 3 < args.length; at++) {
+    if (!/^(?:set|incrby)$/i.test(args[at] ?? '')) continue;
+    const offset = args[at + 2] ?? '';
+    const width = Number(args[at + 1]?.slice(1));
+    bits = Math.max(bits, offset.startsWith('#') ? width * Number(offset.slice(1)) : Number(offset));
+  }
+  return bits / 8;
+}
+
 export const bitFieldCommands: readonly DataCommand[] = commandsOf('bitmap', [
   {
     name: 'bitfield',
+    paddedLength,
     direct: 'short',
     estimate: null,
     arity: -2,

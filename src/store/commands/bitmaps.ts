@@ -466,6 +466,7 @@ const runBitOp: Run = (context, args, reply) => {
 export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
   {
     name: 'setbit',
+    paddedLength: (args) => Number(args[2]) / 8,
     direct: 'checked',
     estimate: growsTo(2, 1 / 512),
     arity: 4,

@@ -50,6 +50,8 @@ export function blankRow(): object {
     merge: undefined,
     minFormat: undefined,
     ofValkey: undefined,
+    onFullDisk: undefined,
+    paddedLength: undefined,
     quick: undefined,
     readsPatterns: undefined,
     replyVaries: undefined,

@@ -104,6 +104,7 @@ function expire(name: string, unit: TimeUnit, since: string, summary: string): D
     flags: ['write', 'fast'],
     keyUse: 'RW update',
     takesLittle: true,
+    addsNothing: ([, key = '', time], keyspace) => Number(time) <= 0 || keyspace.peek(key)?.expiresAt !== 0,
     usage: `<key> <${unitName(unit)}> [NX|XX|GT|LT]`,
     summary,
     since,

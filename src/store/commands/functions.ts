@@ -239,6 +239,7 @@ export const functionSubcommands: readonly DataCommand[] = commandsOf('scripting
   {
     ...changing,
     name: 'function|delete',
+    onFullDisk: 'accepted',
     usage: '<library-name>',
     arity: 3,
     flags: ['write', 'noscript'],
@@ -248,6 +249,7 @@ export const functionSubcommands: readonly DataCommand[] = commandsOf('scripting
   {
     ...changing,
     name: 'function|flush',
+    onFullDisk: 'accepted',
     audit: 'flush',
     usage: '[ASYNC|SYNC]',
     arity: -2,

@@ -374,6 +374,7 @@ const rows: readonly ExpiryRow[] = [
   },
   {
     name: 'hgetdel',
+    onFullDisk: 'accepted',
     direct: 'short',
     arity: -5,
     flags: ['write', 'fast'],

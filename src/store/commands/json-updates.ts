@@ -213,6 +213,7 @@ export const jsonUpdateCommands: readonly DataCommand[] = jsonCommandsOf([
   },
   {
     name: 'json.arrpop',
+    onFullDisk: 'ifShrinks',
     flags,
     arity: -2,
     usage: '<key> [FORMAT (STRINGS|EXPAND1|EXPAND)] [<path> [<index>]]',
@@ -222,6 +223,7 @@ export const jsonUpdateCommands: readonly DataCommand[] = jsonCommandsOf([
   },
   {
     name: 'json.arrtrim',
+    onFullDisk: 'accepted',
     flags,
     arity: 5,
     usage: '<key> <path> <start> <stop>',

@@ -200,10 +200,17 @@ export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
     minFormat: optionSince(FORMAT_OF.redis8, (args) => (args.length > 4 ? 'options' : null)),
     run: putting('merge'),
   },
-  { ...removing, name: 'json.del', summary: 'Removes JSON values and returns their number', run: runDelete },
+  {
+    ...removing,
+    name: 'json.del',
+    onFullDisk: 'accepted',
+    summary: 'Removes JSON values and returns their number',
+    run: runDelete,
+  },
   {
     ...removing,
     name: 'json.forget',
+    onFullDisk: 'accepted',
     event: 'json.del',
     summary: 'Removes JSON values, like JSON.DEL',
     run: runDelete,
@@ -211,6 +218,7 @@ export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
   {
     ...removing,
     name: 'json.clear',
+    onFullDisk: 'accepted',
     summary: 'Empties JSON arrays and objects, and sets numbers to 0',
     since: '2.0.0',
     run: runClear,

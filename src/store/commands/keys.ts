@@ -437,6 +437,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushall',
+    onFullDisk: 'flush',
     audit: 'flush',
     databases: 'all',
     scope: 'allKeys',
@@ -455,6 +456,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushdb',
+    onFullDisk: 'flush',
     audit: 'flush',
     scope: 'allKeys',
     direct: 'bounded',

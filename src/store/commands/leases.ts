@@ -208,6 +208,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|renew',
+    onFullDisk: 'accepted',
     flags: ['write', 'noscript', 'fast'],
     anywhere: true,
     direct: 'bounded',
@@ -218,6 +219,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|mrenew',
+    onFullDisk: 'accepted',
     estimate: null,
     arity: -3,
     flags: ['write', 'noscript'],
@@ -231,6 +233,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|revoke',
+    onFullDisk: 'accepted',
     flags: ['write', 'noscript'],
     anywhere: true,
     unmetered: true,
@@ -241,6 +244,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|kill',
+    onFullDisk: 'accepted',
     audit: 'locks',
     flags: ['write', 'admin', 'noscript'],
     categories: ADMIN,

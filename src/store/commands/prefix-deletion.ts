@@ -32,6 +32,7 @@ const shared = {
 export const deleteListedCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.delete',
+  onFullDisk: 'accepted',
   lockedKeys: listedKeysOf,
   arity: -3,
   run(context, args, reply) {
@@ -58,6 +59,7 @@ export const deleteListedCommand: DataCommand = internalCommand({
 export const deletionResultCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.deleted',
+  onFullDisk: 'accepted',
   arity: -2,
   run(context, [, , count], reply) {
     if (count !== undefined) return reply.integer(Number(count));

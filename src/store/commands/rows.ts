@@ -1,6 +1,13 @@
 /** Rows of the command tables. A row can omit fields that are derived from its other fields. */
 import { CATEGORIES } from '../acl/catalogue.ts';
-import { type CommandFlag, type CommandSpec, type DataCommand, type Estimate, type Run } from '../command.ts';
+import {
+  type CommandFlag,
+  type CommandSpec,
+  type DataCommand,
+  type Estimate,
+  isPop,
+  type Run,
+} from '../command.ts';
 import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
 import { blankRow } from './blank-row.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
@@ -88,21 +95,26 @@ function categoriesOf({ group, flags }: Facts): readonly string[] {
 
 /** Builds the data commands that these rows declare. */
 export function commandsOf(group: string, rows: readonly DataRow[]): readonly DataCommand[] {
-  return rows.map((row) =>
-    Object.assign(
-      blankRow(),
-      complete({
-        kind: 'data' as const,
-        group,
-        write: row.flags.includes('write') || row.flags.includes('may_replicate'),
-        keys: ONE_KEY,
-        direct: undefined,
-        ...row,
-        estimate: estimateOf(row),
-        run: row.audit === undefined ? row.run : audited(row.run),
-      }),
-    ),
-  );
+  return rows.map((row) => {
+    const command = complete({
+      kind: 'data' as const,
+      group,
+      write: row.flags.includes('write') || row.flags.includes('may_replicate'),
+      keys: ONE_KEY,
+      direct: undefined,
+      ...row,
+      estimate: estimateOf(row),
+      run: row.audit === undefined ? row.run : audited(row.run),
+    });
+    return Object.assign(blankRow(), command, { onFullDisk: row.onFullDisk ?? onFullDiskOf(command) });
+  });
+}
+
+function onFullDiskOf(command: DataCommand): DataCommand['onFullDisk'] {
+  const { keySpecs, flags, takesLittle } = command;
+  const deletes = keySpecs.length > 0 && keySpecs.every((spec) => spec.flags.includes('delete'));
+  if (!deletes || flags.includes('denyoom') || takesLittle === true) return undefined;
+  return isPop(command) ? 'ifShrinks' : 'accepted';
 }
 
 /** Returns a handler that also reports the call, unless it is rejected or rolled back. */

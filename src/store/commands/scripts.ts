@@ -4,7 +4,7 @@
  * so EVALSHA finds them on every node and after a restart.
  */
 import type { Call, DataCommand, Run } from '../command.ts';
-import { type Context, inputOf } from '../context.ts';
+import { type Context, inputOf, memoryStateIn } from '../context.ts';
 import { NOT_AN_INTEGER, rejectWith } from '../errors.ts';
 import { keysCountedAt, type KeySpec } from '../key-specs.ts';
 import {
@@ -62,7 +62,7 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     if (body === null) rejectWith(NO_SCRIPT);
     const { image, flags } = compiledScript(context, body);
     if (readOnly) useScriptInRead(context, sha, body);
-    else useScript(context, sha, body);
+    else if (cached !== null || memoryStateIn(context) !== 'exhausted') useScript(context, sha, body);
     runFor(
       { finder, context, reply, name: sha, given: script, keys, args: rest, flags, readOnly },
       (invocation, recording) => engine.runScript(image, invocation, recording),
@@ -169,7 +169,7 @@ export const WRITING: ScriptRowFields = {
   ...evaluation,
   flags: [...RUN_FLAGS, 'may_replicate'],
   keySpecs: [worst(WRITTEN, 'RW and UPDATE')],
-  takesLittle: true,
+  onFullDisk: 'ifShrinks',
 };
 export const READING: ScriptRowFields = {
   ...evaluation,
@@ -227,6 +227,7 @@ export const scriptSubcommands: readonly DataCommand[] = commandsOf('scripting',
   {
     ...management,
     name: 'script|flush',
+    onFullDisk: 'accepted',
     audit: 'flush',
     isPreparable: true,
     needsEveryShard: true,

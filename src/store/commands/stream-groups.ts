@@ -166,6 +166,7 @@ const runXack: Run = (context, args, reply) => {
 export const streamGroupCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     name: 'xack',
+    onFullDisk: 'accepted',
     direct: 'bounded',
     arity: -4,
     flags: ['write', 'fast'],

@@ -543,6 +543,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'getdel',
+    onFullDisk: 'accepted',
     direct: 'bounded',
     arity: 2,
     flags: ['write', 'fast'],
@@ -657,6 +658,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'setrange',
+    paddedLength: (args) => Number(args[2]),
     direct: 'checked',
     estimate: growsTo(2, 1 / 64),
     arity: 4,

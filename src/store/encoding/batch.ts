@@ -11,12 +11,12 @@
  * transaction (kind 2) := count  { key  version }*   count  arguments*     watches, then writes, guards, rejected calls;
  *                                                    with flag 4 all calls, whose replies are stored
  * expire      (kind 3) := count  key*                 keys that have expired
- * evict       (kind 4) := count  key*                 keys evicted to free memory
+ * evict       (kind 4) := count  key*                 keys evicted to free memory; with flag 4 only if they have a TTL
  * put         (kind 5) := key  expiresAt  value    compressed, see `types/compressed-string.ts`; 0 for no TTL
  * select      (kind 6) := database                for the operations after it; an entry starts in database 0
  * databases   (kind 7) := count                   how many there are from now on
  * wait        (kind 8) := count  key*  arguments   a blocking command, see `StateMachine.waitInEntry`
- * allowance   (kind 9) := data  memory  held  offHeap      bytes for the requests after it, see `budget.ts`
+ * allowance   (kind 9) := data  memory  held  offHeap  full  exhausted   bytes for the requests after it, see `budget.ts`
  * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
  * unlimited  (kind 11)                            the requests after it have passed a dry run: no step limit
  * ticket     (kind 12) := string                  the next operation serves this blocked client of a follower
@@ -39,7 +39,7 @@
  * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; two-phase commit |
  * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
- * | 11 | kind 12 |
+ * | 11 | kind 12; `full` and `exhausted`; flag 4 of kind 4 |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -56,6 +56,7 @@ import { DATABASES_MAX, FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../entry-fo
 import { withoutOwner } from '../commands/on-behalf.ts';
 import { rejectedCommand } from '../commands/pure.ts';
 import type { Once } from '../replicated/exactly-once.ts';
+import { NO_DATA_LIMITS } from '../replicated/memory.ts';
 import { keepsReply } from './logged.ts';
 import { CompressedString } from '../types/compressed-string.ts';
 import { selectedCommand } from '../commands/databases.ts';
@@ -76,7 +77,7 @@ const KIND = {
   unlimited: 11,
   ticket: 12,
 } as const;
-const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
+const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40, needsTtl: 0x40 } as const;
 const KIND_BITS = 0x0f;
 /**
  * The bits of an operation's head that indicate whether a session and sequence or an idempotency key follows.
@@ -116,7 +117,7 @@ export type Operation =
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
-  | { readonly kind: 'evict'; readonly keys: readonly string[] }
+  | { readonly kind: 'evict'; readonly keys: readonly string[]; readonly needsTtl?: boolean }
   | {
       readonly kind: 'put';
       readonly key: string;
@@ -168,12 +169,21 @@ export class BatchEncoder {
     this.#addNumber(KIND.databases, count);
   }
 
-  addAllowance({ dataBytes, memoryBytes, heldBytes, offHeapBytes }: Allowance): void {
+  addAllowance({
+    dataBytes,
+    memoryBytes,
+    heldBytes,
+    offHeapBytes,
+    limits = NO_DATA_LIMITS,
+  }: Allowance): void {
     invariant(this.format >= FORMAT_OF.budgets, 'the format of this entry is too old for a memory allowance');
     this.#addNumber(KIND.allowance, dataBytes);
     this.#writer.varint(memoryBytes);
     this.#writer.varint(heldBytes);
     this.#writer.varint(offHeapBytes);
+    if (this.format < FORMAT_OF.dataLimits) return;
+    this.#writer.varint(limits.fullBytes);
+    this.#writer.varint(limits.exhaustedBytes);
   }
 
   /** See `StateMachine.liftStepLimit`. Older formats have no step limit. */
@@ -240,8 +250,8 @@ export class BatchEncoder {
   }
 
   /** Adds keys that the leader has chosen for eviction. */
-  addEvict(keys: readonly string[]): void {
-    this.#addKeys(KIND.evict, keys);
+  addEvict(keys: readonly string[], needsTtl = false): void {
+    this.#addKeys(KIND.evict | (needsTtl ? FLAG.needsTtl : 0), keys);
   }
 
   /** Adds a key with a compressed value. `expiresAt`: expiry time in ms since 1970, or 0. */
@@ -377,6 +387,8 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     }
     case KIND.expire:
     case KIND.evict:
+      if (head === (KIND.evict | FLAG.needsTtl) && format >= FORMAT_OF.volatileEvictions)
+        return { kind: 'evict', keys: readKeys(reader), needsTtl: true };
       if (once !== null || all) break;
       return { kind: head === KIND.expire ? 'expire' : 'evict', keys: readKeys(reader) };
     case KIND.wait:
@@ -396,6 +408,10 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
         memoryBytes: reader.varint('an allowance'),
         heldBytes: reader.varint('an allowance'),
         offHeapBytes: reader.varint('an allowance'),
+        limits:
+          format < FORMAT_OF.dataLimits
+            ? NO_DATA_LIMITS
+            : { fullBytes: reader.varint('a data limit'), exhaustedBytes: reader.varint('a data limit') },
       };
     case KIND.unlimited:
       if (head !== KIND.unlimited || format < FORMAT_OF.stepLimit) break;

@@ -189,7 +189,7 @@ test.each(['allkeys-lru', 'volatile-lru'])('%s never evicts a leased key', (poli
   expect(mayEvict(store, store.meta)).toBe(true);
   run(store, [attach('a', 7), call('PERSIST', 'a'), call('EXPIRE', 'a', '9')]);
   expect(mayEvict(store, store.meta)).toBe(false);
-  expect(store.sampleKeys('all', 10, () => 0.5)).toEqual([]);
+  expect(store.isEvictable('a')).toBe(false);
 
   // The leader may have chosen the key before it was attached.
   store.beginEntry(store.appliedIndex + 1, store.time, FORMAT_MAX);

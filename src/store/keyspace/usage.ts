@@ -87,6 +87,11 @@ export class UsageClock {
     return since(this.#seconds, secondsOf(usage), SECONDS_ROUND, IDLE_SECONDS_MAX);
   }
 
+  /** The time of the key's last use, in seconds since 1970. */
+  lastUse(usage: number): number {
+    return Math.floor(this.#milliseconds / 1000) - this.idleSeconds(usage);
+  }
+
   /** The key's counter, less the minutes since its last use. */
   frequency(usage: number): number {
     const minute = Math.floor(secondsOf(usage) / 60);

@@ -138,7 +138,7 @@ test('a copy that expires on the target causes no event if the source has remove
 test('the target can evict copied keys, and reports the eviction once it owns them', () => {
   const move = copied(['set key 1']);
   const events = eventsOf(move.to.store);
-  expect(move.to.store.sampleKeys('all', 1, () => 0.5)).toMatchObject([{ key: 'key' }]);
+  expect(move.to.store.isEvictable('key')).toBe(true);
   evict(move.to, 'key', FORMAT_MAX);
   expect(events).toEqual([]);
   move.finish();
@@ -147,7 +147,7 @@ test('the target can evict copied keys, and reports the eviction once it owns th
 
 test('keys that the target has copied but does not own yet are not evicted in log format 7', () => {
   const { to } = copied(['set key 1'], FORMAT_OF.shards);
-  expect(to.store.sampleKeys('all', 5, () => 0.5)).toEqual([]);
+  expect(to.store.isEvictable('key')).toBe(false);
   evict(to, 'key', FORMAT_OF.shards);
   expect(to.store.size).toBe(1);
 });

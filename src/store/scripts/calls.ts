@@ -4,7 +4,7 @@
  */
 import { type Permissions, sortDenialText, describeDenial } from '../acl/permissions.ts';
 import { hasArity } from '../arity.ts';
-import { commandInFormat, type DataCommand, NAME_MAX, runCommand } from '../command.ts';
+import { commandInFormat, type DataCommand, NAME_MAX, needsMemory, runCommand } from '../command.ts';
 import { type Context, inputOf, type Wait } from '../context.ts';
 import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
@@ -36,6 +36,8 @@ import { coversAllKeys } from '../key-specs.ts';
 export interface ScriptLimits {
   readonly readOnly: boolean;
   readonly full: boolean;
+  /** Unlike `full`, this also stops a script that has written or has the flag `allow-oom`. */
+  readonly isExhausted: boolean;
   /** The keys that the request declared. */
   readonly keys: readonly string[];
 }
@@ -194,6 +196,7 @@ export class ScriptCalls implements ScriptHost {
    * written.
    */
   readonly #full: boolean;
+  readonly #isExhausted: boolean;
   /** Permissions of the user who runs the script; null if unrestricted. */
   readonly #permissions: Permissions | null;
   readonly #slots = new Footprint();
@@ -204,7 +207,7 @@ export class ScriptCalls implements ScriptHost {
   /** Bytes that the script has added to JSON documents. */
   #jsonBytes = 0;
 
-  constructor(finder: CommandFinder, context: Context, { readOnly, full, keys }: ScriptLimits) {
+  constructor(finder: CommandFinder, context: Context, { readOnly, full, isExhausted, keys }: ScriptLimits) {
     for (let at = 0; at < keys.length; at++) this.#slots.add(keys[at] ?? '');
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_OF.scriptLimits;
@@ -219,6 +222,7 @@ export class ScriptCalls implements ScriptHost {
     this.#context = new CallContext(context);
     this.#readOnly = readOnly;
     this.#full = full;
+    this.#isExhausted = isExhausted;
     const { user, meta } = context;
     this.#permissions =
       user === null ? null : finder.permissionsOf(user, inputOf(context, meta.get('users', user) ?? null));
@@ -249,6 +253,8 @@ export class ScriptCalls implements ScriptHost {
     const { keyspace, databases } = this.#context;
     if (command.write && this.#readOnly) return READ_ONLY;
     if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
+    if (this.#isExhausted && needsMemory(command, args, keyspace, 'exhausted'))
+      throw new RequestStopped('exhausted', 0, OUT_OF_MEMORY);
     this.#callSteps = stepsOf(command);
     // Computed before the command changes its keys.
     const declared = command.scriptSteps?.(command, args, keyspace) ?? 0;

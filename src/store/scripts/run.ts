@@ -1,10 +1,9 @@
 /** Runs a script or a function for a client. Shared by EVAL and FCALL. */
 import { reportStop } from '../budget.ts';
-import { type Context, inputOf } from '../context.ts';
+import { type Context, inputOf, memoryStateIn } from '../context.ts';
 import { FORMAT_OF, followsRedis8 } from '../entry-format.ts';
 import { OUT_OF_MEMORY, rejectWith } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
-import { isFull } from '../replicated/memory.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
 import { type CommandFinder, ScriptCalls } from './calls.ts';
 import { ENTRY_FULL, ENTRY_FULL_NOT_APPLIED } from '../script-budget.ts';
@@ -78,7 +77,7 @@ function entryFull({ canRollBack }: Context): string {
 function stopped(context: Context, stop: RequestStopped, wrote: boolean): string {
   const { canRollBack, format } = context;
   const { reason, text } = stop;
-  if (reason === 'memory' || reason === 'data' || reason === 'work') throw stop;
+  if (reason === 'memory' || reason === 'data' || reason === 'work' || reason === 'exhausted') throw stop;
   if (reason === 'locked') {
     if (canRollBack) throw stop;
     context.rejections += 1;
@@ -97,7 +96,9 @@ export function runFor(
   { finder, context, reply, name, given, keys, args, flags, readOnly }: ScriptRun,
   run: (invocation: Invocation, reply: Recording) => number,
 ): void {
-  const full = flags?.has('allow-oom') !== true && inputOf(context, isFull(context.databases, context.meta));
+  const memory = memoryStateIn(context);
+  const full = flags?.has('allow-oom') !== true && inputOf(context, memory !== 'available');
+  const isExhausted = context.format >= FORMAT_OF.dataLimits && inputOf(context, memory === 'exhausted');
   const noWrites = flags?.has('no-writes') === true;
   let rejection: string | null = null;
   if (readOnly && flags !== null && !noWrites) rejection = WRITES_FROM_RO;
@@ -108,7 +109,7 @@ export function runFor(
     reply.error(rejection);
     return;
   }
-  const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
+  const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, isExhausted, keys });
   const keySteps = keyStepsOf(keys, context.keyspace);
   const steps = run({ name, keys, args, host }, recording);
   const { scriptHistory } = context.keyspace;

@@ -249,7 +249,8 @@ test.each([
     store.beginEntry(2, harness.now, FORMAT_MAX);
     store.endEntry();
     expect(sizes()).toEqual(Array(4).fill(after));
-    expect(store.sampleKeys('all', 1, () => 0)[0]?.bytes).toBe(after);
+    const keyspace = store.databases.at(0);
+    expect(keyspace.bytesOf(keyspace.sample('all', () => 0)!)).toBe(after);
   },
 );
 

@@ -2,12 +2,20 @@
  * BullMQ: immediate, delayed and repeated jobs, priorities, flows and rate limits, with workers on different
  * nodes. All 500 jobs are completed although the leader is killed halfway.
  */
+import { appendFileSync } from 'node:fs';
 import { FlowProducer, type Job, Queue, QueueEvents, type QueueOptions, Worker } from 'bullmq';
 import { Cluster as ClusterClient, Redis } from 'ioredis';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { infoOf } from '../../../src/resp-client/replies.ts';
 import { loginOf } from '../../support/nodes/credentials.ts';
 import { type InstalledCluster, REDIRECTING } from '../../support/nodes/installed.ts';
-import { disconnectAfterTest, suiteInstalled } from '../../support/resources.ts';
+import {
+  disconnectAfterTest,
+  ioredisOf,
+  RECONNECTING,
+  emptyInstalled,
+  suiteInstalled,
+} from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { CONCURRENCY, JobLog, JOBS } from './jobs.ts';
 
@@ -217,4 +225,36 @@ describe.each(ways)('$name', ({ args, connect }) => {
         .toMatchObject({ completed: JOBS, failed: 0, active: 0, delayed: 0 }),
     );
   });
+});
+
+test('a queue stops at the data limit, and its jobs finish with more memory', {
+  timeout: 400_000,
+}, async () => {
+  const cluster = emptyInstalled();
+  for (const { id } of await cluster.addPeers(3))
+    appendFileSync(cluster.file(id, 'kvorum.conf'), 'memory 192mb\n');
+  await cluster.launchAll();
+  const connection = ioredisOf(await cluster.follower(), RECONNECTING);
+  const queue = new Queue('full', { connection }).on('error', () => {});
+  onTestFinished(() => queue.close());
+  const accepted = new Set<string | undefined>();
+  const produce = async (): Promise<never> => {
+    for (;;) accepted.add((await queue.add('job', 'x'.repeat(15_000), { removeOnComplete: true })).id);
+  };
+  await Promise.all(Array.from({ length: 20 }, () => expect(produce()).rejects.toThrow(/^OOM /)));
+
+  const leader = await cluster.leader();
+  const info = infoOf(await ioredisOf(leader).info('memory'));
+  expect(Number(info.get('used_memory_dataset')) / Number(info.get('maxmemory'))).toBeLessThan(1.02);
+  const alarm = (await cluster.status(leader))?.alarms?.find(({ name }) => name === 'memory-full');
+  expect(alarm?.remedy).toContain('raise memory');
+  for (const node of cluster.nodes) {
+    appendFileSync(cluster.file(node.id, 'kvorum.conf'), 'memory 256mb\n');
+    await cluster.restart(node, 'SIGTERM');
+    await cluster.converged();
+  }
+  const worker = new Worker('full', async () => {}, { connection, concurrency: 50 });
+  onTestFinished(() => worker.close());
+  worker.on('completed', ({ id }) => accepted.delete(id));
+  await until('all accepted jobs to finish', () => accepted.size === 0, 3 * TIMEOUT_MS);
 });

@@ -3,6 +3,7 @@ import type { Allowance } from '../../../store/budget.ts';
 import type { Call } from '../../../store/command.ts';
 import type { BatchEncoder, Operation } from '../../../store/encoding/batch.ts';
 import type { DatabaseKey } from '../../../store/keyspace/databases.ts';
+import type { DataLimits } from '../../../store/replicated/memory.ts';
 import type { StateMachine } from '../../../store/state-machine.ts';
 import type { Request } from '../request.ts';
 
@@ -24,8 +25,11 @@ export type Upkeep =
   | ({ readonly kind: 'command'; readonly once: null } & Call);
 
 /** A spread would call into V8's runtime. */
-export function allowanceOf({ dataBytes, memoryBytes, heldBytes, offHeapBytes }: Allowance): Upkeep {
-  return { kind: 'allowance', dataBytes, memoryBytes, heldBytes, offHeapBytes };
+export function allowanceOf(
+  { dataBytes, memoryBytes, heldBytes, offHeapBytes }: Allowance,
+  limits: DataLimits,
+): Upkeep {
+  return { kind: 'allowance', dataBytes, memoryBytes, heldBytes, offHeapBytes, limits };
 }
 
 /** Returns expired keys, with an equal quota for each database. */
@@ -40,12 +44,16 @@ export function expiredKeys(store: StateMachine, time: number, requests: readonl
 }
 
 /** Returns the operations that remove as many of the keys as fit into an entry. */
-export function removalOf(kind: 'expire' | 'evict', keys: readonly DatabaseKey[]): Upkeep[] {
+export function removalOf(
+  kind: 'expire' | 'evict',
+  keys: readonly DatabaseKey[],
+  needsTtl = false,
+): Upkeep[] {
   let bytes = 0;
   const taken = keys.filter(({ key }, at) => (bytes += key.length) <= EXPIRED_BYTES_PER_ENTRY || at === 0);
   return [...Map.groupBy(taken, ({ database }) => database)].flatMap(([database, group]): Upkeep[] => [
     { kind: 'select', database },
-    { kind, keys: group.map(({ key }) => key) },
+    { kind, keys: group.map(({ key }) => key), needsTtl },
   ]);
 }
 
@@ -59,5 +67,5 @@ export function encodeUpkeep(encoder: BatchEncoder, operation: Upkeep): void {
   else if (operation.kind === 'databases') encoder.addDatabases(operation.count);
   else if (operation.kind === 'select') encoder.select(operation.database);
   else if (operation.kind === 'expire') encoder.addExpire(operation.keys);
-  else encoder.addEvict(operation.keys);
+  else encoder.addEvict(operation.keys, operation.needsTtl);
 }

@@ -15,6 +15,7 @@ import type { Entry, Rejection } from '../../../raft/types.ts';
 import { takeScriptUses } from '../../../store/commands/scripts.ts';
 import { BatchEncoder } from '../../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../../store/entry-format.ts';
+import { evictionPolicy, isVolatile } from '../../../store/replicated/memory.ts';
 import { type Backlog, needsSlice } from '../slices/backlog.ts';
 import {
   Batch,
@@ -83,7 +84,7 @@ export class WriteBatcher {
       context.store,
       context.clock,
       () => this.advanceTime(),
-      () => context.admission.isShardStale,
+      () => context.admission.mayRejectRenewals,
     );
   }
 
@@ -181,7 +182,7 @@ export class WriteBatcher {
       }
       if (this.#skipEntryIfIdle(batch)) continue;
       this.#isEntryDue = false;
-      const freesSpace = admission.keepDeletions(batch, this.#context.now);
+      const freesSpace = proposer.isLeading() && admission.keepDeletions(batch, this.#context.now);
       proposer.propose(this.#proposing.add(batch), this.#encode(batch), freesSpace);
     }
   }
@@ -294,7 +295,8 @@ export class WriteBatcher {
     const tick = proposer.isLeading() ? this.leaseClock.nextTick() : null;
     if (tick !== null) upkeep.push({ kind: 'command', once: null, command: tick.command, args: tick.args });
     const allowance = requests.length === 0 ? null : eviction.allowance();
-    if (allowance !== null && format >= FORMAT_OF.budgets) upkeep.push(allowanceOf(allowance));
+    if (allowance !== null && format >= FORMAT_OF.budgets)
+      upkeep.push(allowanceOf(allowance, eviction.dataLimits()));
     else if (allowance !== null && proposer.isLeading()) admission.dryRun(batch, this.#inFlight);
     if (count !== 0) upkeep.push({ kind: 'databases', count });
     // A batch of one huge request is already as large as an entry may be.
@@ -303,8 +305,10 @@ export class WriteBatcher {
       if (uses !== null) upkeep.push({ kind: 'command', once: null, command: uses.command, args: uses.args });
       if (store.hasDue(time)) upkeep.push(...removalOf('expire', expiredKeys(store, time, requests)));
       // One eviction at a time: its keys count as used memory until it is applied.
-      if (eviction.due && !this.#isEvicting())
-        upkeep.push(...removalOf('evict', eviction.choose(requests.length)));
+      if (eviction.due && !this.#isEvicting()) {
+        const needsTtl = format >= FORMAT_OF.volatileEvictions && isVolatile(evictionPolicy(store.meta));
+        upkeep.push(...removalOf('evict', eviction.choose(requests.length), needsTtl));
+      }
     }
     // Announce the allocation of two copies of the batch: the encoder's buffer and the entry's payload.
     allocating(2 * batch.bytes);
