@@ -12,12 +12,14 @@
  * --skip a,b         any of restart, commands, and kvorum for this build
  * --seconds N        the duration of each command's measurement, and of its warm-up (0.6)
  * --keys N           stop filling at this many keys, for a quick trial
+ * --eviction         measure the hit ratio of full caches instead, with room for --keys keys (20000)
  * ```
  */
 import { size } from '../../src/server/config/values.ts';
 import { fail, matching, optionsOf, positive, programAt, redisVersionAt } from '../options.ts';
 import { CLI } from '../processes.ts';
 import { redisOf, type System, systemsOf } from '../systems.ts';
+import { evictionReport } from './eviction.ts';
 import { measure, type Plan, type Result } from './measure.ts';
 import { reportOf } from './report.ts';
 import { type Shape, SHAPES } from './shapes.ts';
@@ -33,6 +35,7 @@ const options = optionsOf({
   skip: { type: 'string' },
   seconds: { type: 'string', default: '0.6' },
   keys: { type: 'string' },
+  eviction: { type: 'boolean', default: false },
 });
 const shapes = matching(options.match, SHAPES, ({ name }) => name);
 const skipped = options.skip?.split(',') ?? [];
@@ -46,29 +49,33 @@ const plan: Plan = {
   restarts: !skipped.includes('restart'),
   seconds: skipped.includes('commands') ? 0 : positive('seconds', options.seconds),
 };
-const builds = [
-  ...(skipped.includes('kvorum') ? [] : singleNodeOf('kvorum', CLI)),
-  ...(options.against === undefined ? [] : singleNodeOf('other', programAt(options.against))),
-];
+const redis = options.redis8 === undefined ? [] : [redisOf('redis', options.redis8)];
 const peer =
   options.redis8 === undefined
     ? 'no Redis (see --redis8)'
     : `Redis ${redisVersionAt('--redis8', options.redis8)}`;
 
-const results = new Map<string, Result[]>();
-for (const shape of shapes) results.set(shape.name, await compare(shape));
+const report = options.eviction
+  ? await evictionReport((nodes) => [...buildsOf(nodes), ...redis], positive('keys', options.keys ?? '20000'))
+  : await capacityReport();
 console.log(`Node ${process.versions.node}, ${peer}; --memory ${options.memory}.\n`);
-console.log(reportOf(results, memoryBytes));
+console.log(report);
+
+async function capacityReport(): Promise<string> {
+  const results = new Map<string, Result[]>();
+  for (const shape of shapes) results.set(shape.name, await compare(shape));
+  return reportOf(results, memoryBytes);
+}
 
 async function compare(shape: Shape): Promise<Result[]> {
   const all: Result[] = [];
-  for (const build of builds) {
+  for (const build of buildsOf(1)) {
     const upgradeTo = options.upgrade && build.name === 'other' ? CLI : undefined;
     all.push(await run(build, shape, { ...plan, upgradeTo }));
   }
   const stops = all.flatMap(({ levels }) => levels.map(({ keys }) => keys)).sort((a, b) => a - b);
-  if (options.redis8 !== undefined && !shape.needsModule && stops.length > 0)
-    all.push(await run(redisOf('redis', options.redis8), shape, { ...plan, stops }));
+  if (!shape.needsModule && stops.length > 0)
+    for (const system of redis) all.push(await run(system, shape, { ...plan, stops }));
   return all;
 }
 
@@ -80,10 +87,15 @@ async function run(system: System, shape: Shape, phases: Plan): Promise<Result> 
   return result;
 }
 
-function singleNodeOf(name: string, program: string): System[] {
-  return systemsOf(name, program, `--memory ${options.memory}`)
-    .filter(({ nodes }) => nodes === 1)
-    .map((system) => ({ ...system, name }));
+function buildsOf(nodes: number): System[] {
+  const build = (name: string, program: string): System[] =>
+    systemsOf(name, program, `--memory ${options.memory}`)
+      .filter((system) => system.nodes === nodes)
+      .map((system) => ({ ...system, name }));
+  return [
+    ...(skipped.includes('kvorum') ? [] : build('kvorum', CLI)),
+    ...(options.against === undefined ? [] : build('other', programAt(options.against))),
+  ];
 }
 
 function bytesOf(text: string): number {
