@@ -426,7 +426,10 @@ function importCommand(prepare: PrepareProcess): Command {
       "csv: remove the apostrophe of cells like '=1+1 (default: only in files that kvorum exported)",
     )
     .option('--lossy', "skip what can't be imported, and list it; with --cutover, accept differences")
-    .option('--allow-eviction', 'continue if the target evicts keys to make room')
+    .option(
+      '--allow-eviction',
+      'files and backups: continue if the maxmemory-policy of the target evicts keys',
+    )
     .option(
       '--torn-end',
       'accept a log (kvlg, resp) whose last record is truncated, as after a crash, and import everything before it',

@@ -75,6 +75,7 @@ export async function importFile(
     try {
       for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0), held)) {
         if (signal !== null) throw new CommandError(`the import was stopped by ${signal}`);
+        await steps.verify();
         await runBatch(steps, batch, run);
         for (const command of batch.commands) tally.count(command);
         run += batch.commands.length;

@@ -68,6 +68,8 @@ export async function importInto(
       fromBackup ? await backupImport(file, flags, prepare) : fileImport(file as string, flags),
       flags,
     );
+  if (flags.allowEviction)
+    throw new CommandError('--allow-eviction needs a file; a cluster evicts nothing until the cutover');
   const { transferLive } = await import('./live.ts');
   return transferLive('import', file, flags, await serverOf(flags, '--to', flags.to));
 }

@@ -59,7 +59,10 @@ export class KeyImporter {
   }
 
   async import(store: StateMachine): Promise<void> {
-    for await (const batch of inBatchesOf(this.#singleCommands(store))) await this.#run(batch);
+    for await (const batch of inBatchesOf(this.#singleCommands(store))) {
+      await this.#steps.verify();
+      await this.#run(batch);
+    }
   }
 
   /** Yields the command of each key that needs only one, and imports the other keys meanwhile. */
@@ -77,6 +80,7 @@ export class KeyImporter {
       if (staging === null) yield command;
       else
         try {
+          await this.#steps.verify();
           const building = withFields(staging.commands, common);
           for await (const batch of inBatchesOf(building)) await this.#run(batch);
           // Not in the same batch, which would continue after an error and publish a partial value.

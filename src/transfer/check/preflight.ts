@@ -118,12 +118,12 @@ async function checkCapacity({ redis, link, abilities, infos, found }: Check): P
   }
   const [keys, bytes] = [await source.size(), sumOf(infos, 'used_memory_dataset')];
   const limit = Number(infoOf((await link.ask([['INFO', 'memory']]))[0]).get('maxmemory'));
-  const memory = `Redis holds ${sizeOf(bytes)} of data, and the cluster has room for ${sizeOf(limit)}`;
+  const memory = `Redis holds ${sizeOf(bytes)} of data, and the cluster has room for ${sizeOf(limit)}, where it may take twice as much, or more for long lists and large sets`;
   const remedy = 'give its nodes more --memory, or raise maxmemory';
   if (!infos[0]?.has('used_memory_dataset')) found.unexamined.push('the size of the data (INFO omits it)');
   else if (limit > 0 && keys > 0 && bytes > limit) found.errors.push(`${memory}; ${remedy}`);
   else if (limit > 0 && 2 * bytes + keys * EXTRA_KEY_BYTES > limit)
-    found.warnings.push(`${memory}, where it may take twice as much; ${remedy}`);
+    found.warnings.push(`${memory}; ${remedy}`);
 }
 
 function checkFreeMemory({ infos, found }: Check): void {

@@ -17,7 +17,8 @@ export class EvictionCheck {
   readonly #link: ClusterLink;
   /** A node of each shard that may evict, and its INFO before the import. */
   readonly #before = new Map<Address, Info>();
-  #isIncomplete = false;
+  /** The nodes that have not reported their evictions. Only the last check waits for them again. */
+  readonly #failed = new Set<Address>();
   #checkedAt = 0;
 
   private constructor(link: ClusterLink) {
@@ -38,22 +39,23 @@ export class EvictionCheck {
 
   /** Whether a node has failed, or has not reported its evictions. */
   get isIncomplete(): boolean {
-    return this.#isIncomplete;
+    return this.#failed.size > 0;
   }
 
-  /** Rejects if keys were evicted, but only once, so that the import can still restore expiry times. */
+  /** Rejects if keys were evicted. */
   async verify(isLast: boolean): Promise<void> {
     if (!isLast && performance.now() - this.#checkedAt < CHECK_EVERY_MS) return;
     let evicted = 0;
     for (const [address, before] of this.#before) {
+      if (!isLast && this.#failed.has(address)) continue;
+      this.#failed.delete(address);
       const info = await (isLast ? this.#settledInfoAt(address) : this.#infoAt(address));
       const count = Number(info.get('evicted_keys')) - Number(before.get('evicted_keys'));
       if (count >= 0 && info.get('run_id') === before.get('run_id')) evicted += count;
-      else this.#isIncomplete = this.#before.delete(address);
+      else this.#failed.add(address);
     }
     this.#checkedAt = performance.now();
     if (evicted === 0) return;
-    this.#before.clear();
     throw new CommandError(
       `the target has evicted ${counted(evicted, 'key')} during the import; raise its maxmemory or --memory, or pass --allow-eviction`,
     );

@@ -25,9 +25,13 @@ export class Steps {
     this.#target = target;
   }
 
+  /** Call before a step that adds data, but not before one that cleans up. */
+  async verify(): Promise<void> {
+    await this.#target.verify?.(false);
+  }
+
   async run(commands: readonly ReadCommand[]): Promise<readonly Reply[] | null> {
     if (this.#awaitingReply) throw new CommandError('the target has not replied to the last batch');
-    await this.#target.verify?.(false);
     const step: Command[] = [];
     let selected = this.#hasSelected ? null : 0;
     const places = commands.map(({ args, database }) => {
