@@ -51,13 +51,11 @@ fits, and [Size a node](memory.md#size-a-node) works through an example.
 | \`16gb\` | 8.3 GiB | 11.6 GiB | 50 million |
 
 - **The smallest node sets the limit for the cluster.** Voters exchange their limits. Above the lowest one, the leader rejects writes that
-  need memory with \`-OOM\`, or evicts keys if \`maxmemory-policy\` allows it.
+  [need memory](memory.md#a-full-node) with \`-OOM\`, or evicts keys if \`maxmemory-policy\` allows it.
 - \`INFO memory\` reports the limit as \`maxmemory\` and the data as \`used_memory_dataset\`. \`used_memory\` also includes the node itself and garbage.
   [The limit rises](memory.md#the-data-limit) as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
 - If nodes share a machine, give each a \`--memory\`, so that the total fits in the machine. A node logs a warning if \`--memory\` exceeds the
   memory of its machine or container, because the system would kill it before it rejects any write.
-- Scripts, and commands that add little, such as \`EXPIRE\` and \`XREADGROUP\`, keep running until only a fifth of the heap is left, so
-  that clients can still release locks and drain queues.
 - After a few idle seconds, a node releases [most of the memory](memory.md#resident-memory) of deleted keys and of a bulk load. The [changes retained for watchers](limits.md#http-api) are kept.
 
 ### Node's heap flags

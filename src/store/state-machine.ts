@@ -41,6 +41,7 @@ import { changesData, isImportBatch, readOnlyError } from './commands/transfer.t
 import { IMPORT_TIME, type StoreContext, type Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
+import { OUT_OF_MEMORY } from './errors.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { raiseSessionHorizon } from './slots/state.ts';
 import { invariant } from './base/invariant.ts';
@@ -454,8 +455,16 @@ export class StateMachine extends StoreState {
         else {
           budget.resume();
           meter.work(commandSteps(args));
+          const { rejections, format } = this.writes;
           this.#runWrite(command, args, reply, database);
           budget.pause(this.databases);
+          // A full Redis runs no part of such a transaction.
+          if (
+            this.writes.rejections !== rejections &&
+            format >= FORMAT_OF.dataLimits &&
+            buffer.isError(OUT_OF_MEMORY, start)
+          )
+            throw new RequestStopped('full', 0, OUT_OF_MEMORY);
         }
         const isError = buffer.isError('', start);
         // A failed read must not count, because followers may not run it.

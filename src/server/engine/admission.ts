@@ -27,6 +27,7 @@
  */
 import { heapBytes } from '../../memory/heap.ts';
 import { UNLIMITED } from '../../store/budget.ts';
+import { NO_SCRIPT } from '../../store/commands/scripts.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { busy, diskFull, versionError } from '../errors.ts';
@@ -48,8 +49,8 @@ import {
   unlessAbandoned,
   unreadable,
 } from './request.ts';
-import { type AcceptedWrites, isAcceptedOnFullDisk } from './deletions.ts';
-import { dryRunRequests, shrinksData } from './dry-run.ts';
+import { type AcceptedWrites, callsUnknownScript, isAcceptedOnFullDisk } from './deletions.ts';
+import { dryRunRequests, shrinkingRequests } from './dry-run.ts';
 import { type LockChanges, SlotLocks } from './slot-locks.ts';
 import { type SliceLimit, SlotWaits, type Verdict } from './slot-waits.ts';
 
@@ -283,13 +284,19 @@ export class Admission {
   keepDeletions(batch: WriteBatch, now: () => number): boolean {
     const accepted = this.#disk?.acceptedWrites ?? 'all';
     if (accepted === 'all' || accepted === 'none') return false;
-    const shrinks = (request: Request): boolean =>
-      shrinksData(this.#store, request, now(), this.eviction.allowance() ?? UNLIMITED);
-    const kept = new Set(
-      batch.requests.filter(
-        (request) => !batch.skips(request) && isAcceptedOnFullDisk(request, accepted, shrinks),
-      ),
+    const store = this.#store;
+    for (const [at, request] of batch.requests.entries())
+      if (!batch.skips(request) && request.client.group !== null && callsUnknownScript(store, request))
+        this.#replace(batch, at, rejectedWith(NO_SCRIPT, request));
+    const verdicts = Map.groupBy(
+      batch.requests,
+      (request) => !batch.skips(request) && isAcceptedOnFullDisk(store, request, accepted),
     );
+    const allowance = this.eviction.allowance() ?? UNLIMITED;
+    const kept = new Set([
+      ...(verdicts.get(true) ?? []),
+      ...shrinkingRequests(store, verdicts.get('ifShrinks') ?? [], now(), allowance),
+    ]);
     const expires = accepted === 'deletions' && this.#store.hasDue(now());
     if (!expires && kept.size === 0) return false;
     for (const [at, request] of batch.requests.entries()) {

@@ -221,6 +221,7 @@ export class Driver implements Engine {
         awaitsFormat: () => this.#awaitsFormat,
         isDiskBusy: () => this.#diskBusy,
         isDiskFull: () => this.diskSpace.outage,
+        isApplyHeld: () => this.pacer.isHeld(),
         propose: (batch, payload, freesSpace) => {
           if (this.isStuck) this.#requests.rejected(batch, 'notLeader');
           else this.#step({ type: 'propose', id: batch, payload, freesSpace, now: 0 });

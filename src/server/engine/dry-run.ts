@@ -48,21 +48,24 @@ export function dryRunRequests(
   return { errors, growth };
 }
 
-/** Whether the request's writes to keys leave less data. */
-export function shrinksData(
+/** Returns the requests whose writes to keys leave less data. Their scripts share the steps of one entry. */
+export function shrinkingRequests(
   store: StateMachine,
-  request: Request,
+  requests: readonly Request[],
   time: number,
   allowance: Allowance,
-): boolean {
-  const calls = callsOf(request).filter((call) => changesKeys(call) || call.command === selectedCommand);
-  let shrinks = false;
+): Request[] {
+  const shrinking: Request[] = [];
+  if (requests.length === 0) return shrinking;
   store.dryRun(time, (grown) => {
     store.allowance = allowance;
-    shrinks =
-      store.executeTransaction(calls, [], noReply, undefined, request.database) === null && grown() < 0;
+    for (const request of requests) {
+      const calls = callsOf(request).filter((call) => changesKeys(call) || call.command === selectedCommand);
+      const stop = store.executeTransaction(calls, [], noReply, undefined, request.database);
+      if (stop === null && grown() < 0) shrinking.push(request);
+    }
   });
-  return shrinks;
+  return shrinking;
 }
 
 /** Commands without keys use little memory, and some change state that can't be rolled back. */

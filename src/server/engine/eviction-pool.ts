@@ -16,7 +16,9 @@ const EMPTY_SAMPLES_MAX = 16;
 /** Above any time in seconds, so that the last use decides only between keys of the same frequency. */
 const FREQUENCY_WEIGHT: number = 2 ** 40;
 
-interface Candidate extends DatabaseKey {
+export interface Candidate extends DatabaseKey {
+  /** Set when the key is chosen. */
+  bytes: number;
   readonly name: string;
   readonly score: number;
 }
@@ -36,7 +38,7 @@ export class EvictionPool {
   }
 
   /** Returns up to `keysMax` keys that free `bytes`. */
-  take(bytes: number, keysMax: number): DatabaseKey[] {
+  take(bytes: number, keysMax: number): Candidate[] {
     const store = this.#store;
     const policy = evictionPolicy(store.meta);
     if (policy !== this.#policy) this.#candidates = [];
@@ -67,7 +69,7 @@ export class EvictionPool {
     let at = candidates.length;
     for (; at > 0 && (candidates[at - 1] as Candidate).score <= score; at--)
       candidates[at] = candidates[at - 1] as Candidate;
-    candidates[at] = { database, key, name, score };
+    candidates[at] = { database, key, name, score, bytes: 0 };
     if (candidates.length > CANDIDATES_MAX) candidates.shift();
   }
 
@@ -80,7 +82,7 @@ export class EvictionPool {
       if (this.#scoreOf(entry) > best.score || chosen.has(best.name)) continue;
       if (!this.#store.isEvictable(best.key, best.database)) continue;
       chosen.set(best.name, best);
-      return keyspace.bytesOf(entry);
+      return (best.bytes = keyspace.bytesOf(entry));
     }
     return 0;
   }

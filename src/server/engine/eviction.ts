@@ -27,7 +27,9 @@ import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { DatabaseKey } from '../../store/keyspace/databases.ts';
 import {
   type DataLimits,
+  evictionPolicy,
   excessBytes,
+  isVolatile,
   mayEvict,
   type MemoryState,
   memoryStateOf,
@@ -68,6 +70,11 @@ export class Eviction {
    * The write number at which all sampled keys were in locked slots. Eviction pauses until the next write.
    */
   #pausedAt = -1;
+  /**
+   * Whether the last eviction took all keys with a TTL, and that was not enough. Otherwise each write of such
+   * a key would let further writes pass.
+   */
+  #isInsufficient = false;
 
   constructor(options: EvictionOptions) {
     this.#options = options;
@@ -89,7 +96,9 @@ export class Eviction {
   /** Whether keys have to be evicted, and may be. */
   get due(): boolean {
     const { store } = this.#options;
-    return this.#excess() > 0 && mayEvict(store, store.meta) && store.writeNumber !== this.#pausedAt;
+    const isOver = this.#excess() > 0;
+    this.#isInsufficient &&= isOver && isVolatile(evictionPolicy(store.meta));
+    return isOver && mayEvict(store, store.meta) && store.writeNumber !== this.#pausedAt;
   }
 
   #excess(): number {
@@ -145,6 +154,7 @@ export class Eviction {
       return this.#maxmemoryError(request.args);
     const beyondHeap = this.#beyondHeap(bytes);
     if (beyondHeap <= 0 && excessBytes(store, store.meta) <= 0) return null;
+    if (this.#isInsufficient && this.#needsMemory(request, bytes, 'full')) return outOfMemory();
     // A cache is here all the time, and each look at the limit of a full heap measures it again.
     if (beyondHeap <= (this.#options.heap?.reserve ?? 0) && mayEvict(store, store.meta)) return null;
     const state = memoryStateOf(store, store.meta, this.dataLimits(), pendingBytes() + bytes);
@@ -186,6 +196,10 @@ export class Eviction {
     const excess = this.#excess();
     if (excess <= 0 || !mayEvict(store, store.meta)) return [];
     const chosen = this.#pool.take(excess, Math.max(KEYS_MAX, 2 * requests));
+    this.#isInsufficient =
+      isVolatile(evictionPolicy(store.meta)) &&
+      chosen.length === store.expiring &&
+      chosen.reduce((left, { bytes }) => left - bytes, store.bytes) > this.limit;
     if (chosen.length === 0 && store.shard.transactions.size > 0) this.#pausedAt = store.writeNumber;
     return chosen;
   }

@@ -26,7 +26,7 @@ export class LeaseClock {
   #pausedAt = Infinity;
   #cancelTimer: (() => void) | null = null;
 
-  /** `propose`: ensures that an entry is proposed. `isStopped`: whether renewals may be rejected. */
+  /** `propose`: ensures that an entry is proposed. `isStopped`: whether renewals may be rejected or held. */
   constructor(store: StateMachine, clock: Clock, propose: () => void, isStopped = (): boolean => false) {
     this.#store = store;
     this.#clock = clock;

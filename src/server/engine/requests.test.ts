@@ -967,6 +967,13 @@ describe('beyond maxmemory', () => {
     },
   );
 
+  test('a stream of small keys with a TTL does not let other keys exceed maxmemory', () => {
+    run('CONFIG SET maxmemory-policy volatile-lru maxmemory 10000');
+    for (let at = 0; at < 50; at++) run(`SET large:${at} ${'x'.repeat(1000)}`, `SET small:${at} 1 EX 1000`);
+    expect(store.bytes).toBeGreaterThan(10_000);
+    expect(store.bytes).toBeLessThan(13_000);
+  });
+
   test('rejects commands that need memory when the policy finds no key to evict', () => {
     fill('volatile-lru', () => '');
     run('SET a 1');

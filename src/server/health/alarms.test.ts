@@ -214,9 +214,9 @@ test('the alarms for a full disk and full memory state that writes are rejected'
   );
   expect(said(facts({ memory: { ...memory, evicts: true } }))).toEqual([]);
   const smallest = [asNodeId('n2')];
-  expect(remedies(facts({ memory: { ...memory, smallest } }))).toMatch(/ give n2 a larger --memory/);
+  expect(remedies(facts({ memory: { ...memory, smallest } }))).toMatch(/give n2 a larger --memory/);
   expect(remedies(facts({ memory: { ...memory, smallest, isSet: true } }))).toMatch(
-    / raise CONFIG SET maxmemory$/,
+    /raise CONFIG SET maxmemory, or/,
   );
 });
 

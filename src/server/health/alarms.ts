@@ -523,10 +523,8 @@ function diskRemedy({ disk: { freeBytes, neededBytes, outage } }: AlarmFacts): s
  * Returns the remedy for full memory. It names only the limit that applies: raising the other would not help.
  */
 function memoryRemedy({ memory: { isSet, smallest } }: AlarmFacts): string {
-  const raise = isSet
-    ? 'raise CONFIG SET maxmemory'
-    : `give ${smallest.join(', ')} a larger --memory: no node has less`;
-  return `delete keys, let them be evicted (CONFIG SET maxmemory-policy), or ${raise}`;
+  const raise = isSet ? 'raise CONFIG SET maxmemory' : `give ${smallest.join(', ')} a larger --memory`;
+  return `${raise}, or delete keys; only for a cache, run CONFIG SET maxmemory-policy allkeys-lru`;
 }
 
 /**

@@ -29,7 +29,7 @@ import { earlierRuns, parsedArguments } from '../estimate.ts';
 import type { ReplicatedState } from '../replicated-state.ts';
 
 const SHA1_CHARACTERS = 40;
-const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
+export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 export const NOT_BUSY = 'NOTBUSY No scripts in execution right now.';
 
 const compile = (code: string, followsRedis8: boolean): Prepared<CompiledScript> =>
@@ -183,6 +183,7 @@ export const scriptSubcommands: readonly DataCommand[] = commandsOf('scripting',
   {
     ...management,
     name: 'script|load',
+    onFullDisk: 'accepted',
     isPreparable: true,
     scriptBy: 'body',
     scope: 'everyShard',

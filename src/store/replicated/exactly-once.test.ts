@@ -4,7 +4,7 @@ import { BatchEncoder } from '../encoding/batch.ts';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Call } from '../command.ts';
 import { rejectedCommand } from '../commands/pure.ts';
-import { FORMAT_MAX, FORMAT_OF_ALL } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF, FORMAT_OF_ALL } from '../entry-format.ts';
 import {
   KEPT_REPLY_BYTES_MAX,
   KEYS_KEPT,
@@ -273,7 +273,10 @@ describe('a write that was rejected without being run', () => {
       expect(code(leader.run(session(id, 1), ...args))).toBe('OOM');
       expect(code(leader.run(key(args[0]!), ...args))).toBe('OOM');
     }
-    expect(leader.transaction(session(id, 1), call(...(count as [string])))).toHaveLength(1);
+    expect(code(leader.transaction(session(id, 1), call(...(count as [string])), call('DEL', 'some')))).toBe(
+      'OOM',
+    );
+    expect(leader.run(null, 'EXISTS', 'some')).toBe(1);
     room();
     expect(leader.run(session(id, 1), ...count)).toBe(1);
     expect(leader.run(key('FCALL'), ...count)).toBe(2);
@@ -282,7 +285,8 @@ describe('a write that was rejected without being run', () => {
     expect(leader.follower().digest()).toBe(leader.store.digest());
   });
 
-  test('is stored as an outcome if another write of the same transaction ran', () => {
+  test('is stored as an outcome if another write of the same transaction ran, before format 11', () => {
+    leader = new Leader(FORMAT_OF.dataLimits - 1);
     busy();
     const id = leader.open();
     leader.run(null, 'SET', 'some', 'data');

@@ -159,7 +159,7 @@ const SETTINGS: readonly Setting[] = [
     name: 'maxmemory',
     initial: '0',
     summary:
-      'Approximate limit for keys and values on each node, in bytes; 0: the limit of the smallest node, which also caps higher values',
+      'Approximate limit for keys and values on each node, in bytes; 0: the limit of the smallest node. A higher value is rejected',
     parse: memory,
   },
   {

@@ -195,7 +195,8 @@ export class ScriptCalls implements ScriptHost {
    * Whether memory is full. If so, commands that need memory are rejected unless the script has already
    * written.
    */
-  readonly #full: boolean;
+  /** Ends with the first write, so that a script is not stopped halfway. */
+  #full: boolean;
   readonly #isExhausted: boolean;
   /** Permissions of the user who runs the script; null if unrestricted. */
   readonly #permissions: Permissions | null;
@@ -252,9 +253,9 @@ export class ScriptCalls implements ScriptHost {
     this.#requireUnlocked(command, args);
     const { keyspace, databases } = this.#context;
     if (command.write && this.#readOnly) return READ_ONLY;
-    if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
+    if (this.#full && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
     if (this.#isExhausted && needsMemory(command, args, keyspace, 'exhausted'))
-      throw new RequestStopped('exhausted', 0, OUT_OF_MEMORY);
+      throw new RequestStopped('full', 0, OUT_OF_MEMORY);
     this.#callSteps = stepsOf(command);
     // Computed before the command changes its keys.
     const declared = command.scriptSteps?.(command, args, keyspace) ?? 0;
@@ -265,6 +266,8 @@ export class ScriptCalls implements ScriptHost {
     if (parsed > 0 && this.#jsonBytes + parsed > JSON_BYTES_MAX) return TOO_MUCH_JSON;
     const before = databases.bytes;
     if (command.write) this.#wrote = true;
+    if (this.#full && command.write)
+      this.#full = !command.flags.includes('write') && this.#context.format >= FORMAT_OF.dataLimits;
     if (command.feeds !== undefined) this.addedElements += elementsAddedBy(command, args);
     this.#context.extraSteps = 0;
     const { left, steps } = meter;

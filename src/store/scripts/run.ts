@@ -77,7 +77,7 @@ function entryFull({ canRollBack }: Context): string {
 function stopped(context: Context, stop: RequestStopped, wrote: boolean): string {
   const { canRollBack, format } = context;
   const { reason, text } = stop;
-  if (reason === 'memory' || reason === 'data' || reason === 'work' || reason === 'exhausted') throw stop;
+  if (reason === 'memory' || reason === 'data' || reason === 'work' || reason === 'full') throw stop;
   if (reason === 'locked') {
     if (canRollBack) throw stop;
     context.rejections += 1;

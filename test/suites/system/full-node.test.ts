@@ -75,6 +75,7 @@ const FORMS: Readonly<Record<string, Form>> = {
   direct: (args) => [args],
   transaction: (args) => [['MULTI'], args, ['EXEC']],
   script: scriptOf(CALL),
+  'script after a message': scriptOf(`redis.call('PUBLISH', 'channel', '1') ${CALL}`),
   'script after a write': scriptOf(`redis.call('DEL', 'missing') ${CALL}`),
   ...Object.fromEntries(
     FLAGS.flatMap((flag, at): [string, Form][] => [
@@ -186,6 +187,18 @@ test.each(['maxmemory', 'data limit'])(
       }
       await expectRemovalsWork(client);
     }
+    for (const script of [
+      ['FCALL', 'form0'],
+      ['EVAL', CALL],
+    ]) {
+      const replies = await proxy.sendRaw([
+        ['MULTI'],
+        ['DEL', 'sketch2'],
+        [...script, '0', 'SET', 'a', '1'],
+        ['EXEC'],
+      ]);
+      expect([replies[3]!.slice(0, 4), await proxy.call('EXISTS', 'sketch2')]).toEqual(['-OOM', 1]);
+    }
     await cluster.compareDigests();
     expect(await proxy.send(lines('SCRIPT FLUSH', 'FUNCTION FLUSH', 'FLUSHDB', 'FLUSHALL'))).toEqual(
       Array(4).fill('OK'),
@@ -204,10 +217,12 @@ test.runIf(canMount())(
       Number(infoOf(await leader.call<string>('INFO', 'memory')).get('used_memory_dataset'));
     const isFull = async (): Promise<boolean> => isOom(await leader.call<string>('SET', 'probe', '1'));
     const lease = String(await leader.call<number>('KVORUM.LEASE', 'GRANT', '10000'));
-    await leader.call('SET', 'leased', '1', 'LEASE', lease);
+    const token = await leader.call('KVORUM.LOCK', 'lock', lease);
     for (const node of cluster.nodes) await fill(node, 50 * MiB);
     await until('writes to be rejected', isFull);
     expect(await proxy.call('KVORUM.LEASE', 'RENEW', lease)).toBe(10_000);
+    expect(await proxy.call('KVORUM.LOCK', 'lock', lease)).toEqual(token);
+    expect(await proxy.call('EVALSHA', '0'.repeat(40), '0')).toMatch(/^-NOSCRIPT/);
     for (const client of [leader, proxy]) {
       for (const [form, expected] of verdicts) {
         const before = await dataBytes();

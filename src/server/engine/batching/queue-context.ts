@@ -25,6 +25,8 @@ export interface Proposer {
   isDiskBusy(): boolean;
   /** Whether an entry that is proposed now would wait for disk space, possibly for hours. */
   isDiskFull(): boolean;
+  /** Whether committed entries wait for a backup, so that no renewal gets its reply. */
+  isApplyHeld?(): boolean;
   /** The format of the next entry, which all members can read. */
   entryFormat(): number;
   /** The writes that the next entry begins with, if it is the first batch of the log. */

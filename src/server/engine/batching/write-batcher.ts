@@ -84,7 +84,7 @@ export class WriteBatcher {
       context.store,
       context.clock,
       () => this.advanceTime(),
-      () => context.admission.mayRejectRenewals,
+      () => context.admission.mayRejectRenewals || context.proposer.isApplyHeld?.() === true,
     );
   }
 
