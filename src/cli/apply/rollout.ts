@@ -129,9 +129,12 @@ function isMemberOf(
 }
 
 /** Nodes that are down come first, because they add to the majority. New nodes need one to join. */
-function rankOf(node: SurveyedNode, view: ClusterView | null): number {
-  if (view?.members.some((member) => member.self && isMemberOf(node, member))) return 3;
-  if (node.found.isServing) return 2;
+export function rankOf(node: SurveyedNode, view: ClusterView | null): number {
+  const member = view?.members.find((each) => isMemberOf(node, each));
+  if (member?.self) return 3;
+  // A node that has lost its address may still hear the leader, and report that it is serving.
+  const isCutOff = member !== undefined && (!member.connected || member.url !== node.url);
+  if (node.found.isServing && !isCutOff) return 2;
   return node.found.identity === null ? 1 : 0;
 }
 

@@ -1,0 +1,29 @@
+import { expect, test } from 'vitest';
+import type { ClusterView } from '../../server/engine/status-view.ts';
+import { rankOf } from './rollout.ts';
+import type { SurveyedNode } from './survey.ts';
+
+test.each([
+  [{}, 'n2,n3,n1'],
+  [{ url: 'https://old' }, 'n3,n2,n1'],
+  [{ connected: false }, 'n3,n2,n1'],
+])('three serving nodes, of which the leader sees n3 as %j, are installed in the order %s', (seen, order) => {
+  const members = ['n1', 'n2', 'n3'].map((id) => ({
+    id,
+    url: `https://${id}`,
+    self: id === 'n1',
+    connected: true,
+  }));
+  const nodes = members.map(
+    ({ id, url }) =>
+      ({ name: id, url, found: { isServing: true, identity: { nodeId: id } } }) as SurveyedNode,
+  );
+  Object.assign(members[2]!, seen);
+  const view = { members } as unknown as ClusterView;
+  expect(
+    nodes
+      .sort((one, other) => rankOf(one, view) - rankOf(other, view))
+      .map(({ name }) => name)
+      .join(),
+  ).toBe(order);
+});
