@@ -53,5 +53,6 @@ export function connector(connectMsMax: number): buildConnector.connector {
 
 /** Returns a connection pool for requests to nodes. */
 export function newAgent(connectMsMax: number): Agent {
-  return new (undici().Agent)({ connect: connector(connectMsMax) });
+  // With HTTP/2 allowed, requests to a dead https:// address would wait for their timeouts one after another.
+  return new (undici().Agent)({ connect: connector(connectMsMax), allowH2: false });
 }

@@ -1,4 +1,5 @@
-import { connect, type Socket } from 'node:net';
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
 import { requestNode } from './node-request.ts';
@@ -34,4 +35,18 @@ test('the timeout also covers connecting to an unresponsive machine', async () =
   await expect(requestNode(url, { method: 'GET', path: '/', timeoutMs: 300 })).rejects.toThrow(
     'no response within 300 ms',
   );
+});
+
+test('requests to a silent TLS port do not wait for each other', async () => {
+  let connections = 0;
+  const server = createServer((socket) => {
+    connections++;
+    socket.on('error', () => {}).resume();
+  }).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const attempt = () =>
+    requestNode(url, { method: 'GET', path: '/', timeoutMs: 30_000 }).catch(() => connections);
+  expect(await Promise.all([attempt(), attempt(), attempt()])).toEqual([3, 3, 3]);
 });

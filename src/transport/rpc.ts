@@ -133,6 +133,7 @@ export class RpcPool {
     try {
       // No timeout on the connection: the caller's `signal` limits the wait.
       this.#pool ??= new (undici().Pool)(url, {
+        allowH2: false,
         connect: connector(CONNECT_MS_MAX),
         headersTimeout: 0,
         bodyTimeout: 0,
