@@ -637,7 +637,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'eviction-in-the-log',
     fault: 'the leader evicts keys without recording them in the log',
     file: 'server/engine/batching/upkeep.ts',
-    find: '  else encoder.addEvict(operation.keys);\n',
+    find: '  else encoder.addEvict(operation.keys, operation.needsTtl);\n',
     replace: '',
     world: 'node',
   },

@@ -16,7 +16,7 @@ export const SLOW_ENTRIES: readonly TestedMutation[] = [
     name: 'apply-in-slices',
     fault: 'a backlog of entries is applied in one turn of the event loop',
     file: 'server/engine/apply-pacer.ts',
-    find: 'if (this.#sliceMs < limitMs) return',
+    find: 'if (this.#sliceMs < limitMs && !this.isHeld()) return',
     replace: 'if (ms >= 0) return',
     test: DRIVER,
     title: 'the event loop runs while a backlog',
