@@ -30,6 +30,14 @@ test.each(['allkeys-lru', 'allkeys-lfu', 'volatile-lru', 'volatile-lfu', 'volati
   },
 );
 
+test('every key is equally likely to be sampled', () => {
+  const { harness, pool } = cacheWith('allkeys-random');
+  for (let at = 0; at < 20; at++) harness.run('SET', `key:${at}`, '1');
+  const chosen = Array.from({ length: 10_000 }, () => pool.take(1, 1)[0]!);
+  const counts = [...Map.groupBy(chosen, ({ key }) => key).values()].map(({ length }) => length);
+  expect(counts.filter((count) => count > 400 && count < 600)).toHaveLength(20);
+});
+
 test('a candidate that has lost its TTL is not chosen under a volatile policy', () => {
   const { harness, pool } = cacheWith('volatile-ttl');
   for (let at = 0; at < 50; at++) harness.run('SET', `${at}`, '1', 'EX', '1000');

@@ -155,7 +155,7 @@ export class Eviction {
     const beyondHeap = this.#beyondHeap(bytes);
     if (beyondHeap <= 0 && excessBytes(store, store.meta) <= 0) return null;
     if (this.#isInsufficient && this.#needsMemory(request, bytes, 'full')) return outOfMemory();
-    // A cache is here all the time, and each look at the limit of a full heap measures it again.
+    // A cache is here all the time, and reading the limit of a full heap measures it again.
     if (beyondHeap <= (this.#options.heap?.reserve ?? 0) && mayEvict(store, store.meta)) return null;
     const state = memoryStateOf(store, store.meta, this.dataLimits(), pendingBytes() + bytes);
     return this.#needsMemory(request, bytes, state) ? outOfMemory() : null;

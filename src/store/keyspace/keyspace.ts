@@ -516,15 +516,9 @@ export class Keyspace {
    * result depends on this node's internal order, so nothing replicated may depend on it.
    */
   sample(from: 'all' | 'expiring', random: () => number): Entry | undefined {
-    if (from === 'all')
-      return this.#table.anyOf(this.#nextNonEmptyBucket(Math.floor(random() * BUCKET_COUNT)), random);
-    return this.#table.anyExpiring(random);
-  }
-
-  /** Returns the first non-empty bucket from `start` on. */
-  #nextNonEmptyBucket(start: number): number {
-    const bucket = this.#table.nextOccupied(start);
-    return bucket < BUCKET_COUNT ? bucket : this.#table.nextOccupied(0) % BUCKET_COUNT;
+    const table = this.#table;
+    if (from === 'expiring') return table.anyExpiring(random);
+    return table.anyOf(table.bucketAt(Math.floor(random() * this.size)), random);
   }
 
   /** Inserts a key that is migrating from another shard, and keeps the attributes that it has there. */

@@ -172,7 +172,7 @@ const SETTINGS: readonly Setting[] = [
   {
     name: 'maxmemory-samples',
     initial: '5',
-    summary: 'Number of keys compared to choose one for eviction',
+    summary: 'Number of keys compared to choose one for eviction, or twice as many with several databases',
     parse: whole(1, INT_MAX),
   },
   {
