@@ -56,6 +56,14 @@ class Cache {
     return cache;
   }
 
+  /** Corrects `maxmemory` so that this many keys fit. Redis also counts buffers, which grow under load. */
+  async resize(keys: number): Promise<void> {
+    const { leader } = this.running;
+    const missingBytes = (keys - (await this.size())) * VALUE.length;
+    const maxmemory = Number(await infoOf(leader, 'memory', 'maxmemory'));
+    await ask(leader, 'CONFIG', 'SET', 'maxmemory', String(maxmemory + missingBytes));
+  }
+
   async writeRange(from: number, to: number): Promise<void> {
     for (let at = from; at < to; at += BATCH)
       await this.#send(Array.from({ length: BATCH }, (_, each) => ['SET', nameOf(at + each), VALUE]));
@@ -152,7 +160,10 @@ async function hitRatios(
     const sizes = await Promise.all(caches.map((cache) => cache.size()));
     return hits.map((count, at) => `${((100 * count) / (position - start)).toFixed(1)} % (${sizes[at]})`);
   };
-  await phase(PHASE.warmUp);
+  for (let round = 0; round < PHASE.warmUp; round++) {
+    if (round > 0) await Promise.all(caches.map((cache) => cache.resize(keys)));
+    await phase(1);
+  }
   const rows = [[name, ...(await phase(PHASE.measurement))]];
   if (load !== ZIPF) return rows;
   await Promise.all(caches.map((cache) => cache.failOver()));

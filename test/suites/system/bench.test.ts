@@ -62,6 +62,11 @@ test('the memory benchmark runs the operations of every shape', async () => {
     expect(printed).toContain(`| ${name} `);
 });
 
+test('the eviction benchmark reports each load under each policy', async () => {
+  const printed = await run(process.execPath, argumentsOf('memory/main.ts --eviction --keys 200'));
+  expect(printed.match(/\| \d+\.\d % \(\d+\)/g)).toHaveLength(10);
+});
+
 test.runIf(hasTool('redis-server'))(
   'the memory benchmark fills, upgrades and restarts a node beside Redis',
   async () => {
