@@ -132,7 +132,7 @@ function isMemberOf(
 export function rankOf(node: SurveyedNode, view: ClusterView | null): number {
   const member = view?.members.find((each) => isMemberOf(node, each));
   if (member?.self) return 3;
-  // A node that has lost its address may still hear the leader, and report that it is serving.
+  // A node that has lost its address may still report that it is serving.
   const isCutOff = member !== undefined && (!member.connected || member.url !== node.url);
   if (node.found.isServing && !isCutOff) return 2;
   return node.found.identity === null ? 1 : 0;

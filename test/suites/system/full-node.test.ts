@@ -10,7 +10,8 @@ import { infoOf } from '../../../src/resp-client/replies.ts';
 import { mayWrite } from '../../../src/store/command.ts';
 import { callOf, dataCommands, dataSubcommands } from '../../../src/store/table.ts';
 import { canMount, fill, MiB, onSmallDisk } from '../../support/faults/small-disk.ts';
-import type { Cluster } from '../../support/nodes/cluster.ts';
+import { type Cluster, urlOf } from '../../support/nodes/cluster.ts';
+import { Sharded } from '../../support/nodes/sharded.ts';
 import { startRedis } from '../../support/redis-process.ts';
 import { connectTo, emptyCluster, startCluster } from '../../support/resources.ts';
 import { type Args, lines, type RespClient } from '../../support/resp-client.ts';
@@ -205,6 +206,31 @@ test.each(['maxmemory', 'data limit'])(
     );
   },
 );
+
+test('a full shard removes data and adds none, through another shard and over HTTP', async () => {
+  const sharded = await Sharded.start(2, 1, ['--proxy']);
+  onTestFinished(() => sharded.stop());
+  const node = await sharded.leader('main');
+  const [proxy, owner] = [await connectTo(node), await connectTo(await sharded.leader('s2'))];
+  await sharded.move(String(await proxy.call<number>('CLUSTER', 'KEYSLOT', '{s}')), 's2');
+  const forms: Form[] = [
+    FORMS['direct']!,
+    FORMS['transaction']!,
+    (args) => [['EVAL', CALL, '1', '{s}', ...args]],
+  ];
+  await proxy.send([['SET', '{s}', '1'], ...forms.flatMap((_, at) => removalsOf(`{s}${at}`).setup)]);
+  await proxy.call('CONFIG', 'SET', 'maxmemory', '1');
+  await until('the shard to be full', async () => isOom(await owner.call<string>('SET', '{s}', '1')));
+  for (const [at, form] of forms.entries()) {
+    expect((await proxy.sendRaw(form(['SET', '{s}new', '1']))).some(isOom)).toBe(true);
+    const replies = await proxy.sendRaw(removalsOf(`{s}${at}`).removals.flatMap(form));
+    expect(replies.filter((reply) => /^-/m.test(reply))).toEqual([]);
+  }
+  const url = `${urlOf(node)}/v1/kv/{s}`;
+  expect((await fetch(url, { method: 'PUT', body: '2' })).status).toBe(507);
+  expect((await fetch(url, { method: 'DELETE' })).status).toBe(204);
+  expect(await proxy.call('EXISTS', '{s}', '{s}new')).toBe(0);
+});
 
 test.runIf(canMount())(
   'a cluster with full disks removes data, adds none, and keeps its leases',
