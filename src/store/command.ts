@@ -299,8 +299,8 @@ export function mayWait({ flags, blocksIf }: DataCommand, args: readonly string[
 }
 
 /**
- * Restricts the valid arguments of a blocked command to the key that now has data. As in Redis, the client is
- * served from that key, even if keys earlier in its list have data by then.
+ * Restricts the valid arguments of a blocked command to the key that now has data. As in Redis 7.0, the
+ * client is served from that key, even if keys earlier in its list have data by then.
  */
 export function forOneKey(command: DataCommand, args: readonly string[], key: string): readonly string[] {
   return command.withOnlyKey?.(args, key) ?? args;

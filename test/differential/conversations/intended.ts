@@ -8,6 +8,8 @@ import type { Frame } from './record.ts';
 interface Intended {
   /** The first cell of the row. */
   readonly where: string;
+  /** Set if only later releases of Redis differ from kvorum. */
+  readonly matchesRedis7?: true;
   /** Whether a request is left out. `blocked`: the requests that are blocked at that point. */
   readonly omits?: (send: Send, layout: Layout, blocked: readonly Send[]) => boolean;
   /** Whether all connections await what a request causes before the conversation continues. */
@@ -29,6 +31,13 @@ export const INTENDED: readonly Intended[] = [
       /^(?:READONLY|READWRITE|CLUSTER HELP)$/.test(request) && /^[+*]|cluster support disabled/.test(reply)
         ? ''
         : reply,
+  },
+  {
+    where: 'a client that blocks on several keys',
+    matchesRedis7: true,
+    omits: ({ request }, _layout, blocked) =>
+      request.startsWith('BLPOP %list2 %list1 ') &&
+      blocked.some((other) => /^(?:BLMOVE|BRPOPLPUSH) /.test(other.request)),
   },
   {
     where: 'a blocked `XREAD`',

@@ -62,7 +62,10 @@ const placements = values.placement.split(',').map((name) => {
   return placement;
 });
 const isRedis7 = serverVersion(values.server).includes(' v=7.0.');
-const rules = INTENDED.filter(({ where }) => !values.forbid.some((text) => where.includes(text)));
+const rules = INTENDED.filter(
+  ({ where, matchesRedis7 = false }) =>
+    !(isRedis7 && matchesRedis7) && !values.forbid.some((text) => where.includes(text)),
+);
 
 // Redis notices timeouts of blocked clients `hz` times a second.
 await using redisProcess = await RedisServer.start(['--databases', '16', '--hz', '500'], null, values.server);
