@@ -181,6 +181,7 @@ function elementsAddedBy({ feeds, group }: DataCommand, { length }: readonly str
 export class ScriptCalls implements ScriptHost {
   protocol: 2 | 3 = 2;
   readonly countsAll: boolean;
+  readonly isGuarded: boolean;
   readonly hasServer: boolean;
   readonly followsRedis8: boolean;
   readonly stepLimit: number;
@@ -212,6 +213,7 @@ export class ScriptCalls implements ScriptHost {
     for (let at = 0; at < keys.length; at++) this.#slots.add(keys[at] ?? '');
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_OF.scriptLimits;
+    this.isGuarded = context.format >= FORMAT_OF.dataLimits;
     this.hasServer = hasNewOptions(context);
     this.followsRedis8 = followsRedis8(context);
     this.#paysForWork = context.format >= FORMAT_OF.stepLimit;

@@ -149,7 +149,7 @@ class ScriptEngine {
     const { api, state } = lua;
     invariant(lua.host === null, `the script ${name} was started while another script is running`);
     reply.clear();
-    lua.restore(image, host.stepLimit);
+    lua.restore(image, host.stepLimit, host.isGuarded);
     lua.host = host;
     lua.countsAll = host.countsAll;
     try {
@@ -163,7 +163,7 @@ class ScriptEngine {
       else reply.error(errorLine(errorOf(lua, state, name)));
       lua.chargeMeter();
     } catch (error) {
-      const reason = stopReason(lua, error);
+      const reason = this.#handleStop(lua, error);
       if (error instanceof RequestStopped) host.stop = error;
       else if (reason === null) throw error;
       else {
@@ -193,6 +193,7 @@ class ScriptEngine {
     const { api, state } = lua;
     const functions: RegisteredFunction[] = [];
     return this.#guarded(lua, isMetered, (): LoadedLibrary => {
+      // Without guards, because the format that stored a library is unknown when it is loaded again.
       lua.restore(library, LOAD_STEPS_MAX);
       if (!lua.load(state, code, '@user_function'))
         return { kind: 'failed', error: `Error compiling function: ${lua.string(state, -1)}` };
@@ -223,7 +224,7 @@ class ScriptEngine {
     try {
       code = prepare();
     } catch (error) {
-      const reason = error instanceof RequestStopped ? null : stopReason(lua, error);
+      const reason = error instanceof RequestStopped ? null : this.#handleStop(lua, error);
       if (reason === null) throw error;
       const text = `the code ${why(reason, OLD_STEP_LIMIT)}`;
       code = {
@@ -237,6 +238,17 @@ class ScriptEngine {
       this.#release(lua);
     }
     return { code, steps: LOAD_STEPS_MAX - lua.fuel, stopped: lua.fuel < 0, bytes: bytesOf(code), peakBytes };
+  }
+
+  /**
+   * Returns the limit that stopped a script, `crash` for a trap, or null for other errors. A trap discards
+   * the interpreter, because it may have written to memory that no image restores.
+   */
+  #handleStop(lua: Lua, error: unknown): StopReason | 'crash' | null {
+    if (error instanceof ScriptStopped) return error.reason;
+    if (!(error instanceof wasm.RuntimeError)) return null;
+    this.#lua = null;
+    return lua.fuel < 0 ? 'steps' : 'crash';
   }
 
   #interpreter(): Lua {
@@ -298,13 +310,6 @@ function pushArray(lua: Lua, state: State, texts: readonly string[]): void {
     lua.pushString(state, texts[at] ?? '');
     lua.api.lua_rawseti(state, -2, at + 1);
   }
-}
-
-/** Returns the limit that stopped a script, or `crash` for any other trap. Null for other errors. */
-function stopReason(lua: Lua, error: unknown): StopReason | 'crash' | null {
-  if (error instanceof ScriptStopped) return error.reason;
-  if (!(error instanceof wasm.RuntimeError)) return null;
-  return lua.fuel < 0 ? 'steps' : 'crash';
 }
 
 function why(reason: StopReason | 'crash', stepLimit: number): string {

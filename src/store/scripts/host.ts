@@ -33,6 +33,8 @@ export interface ScriptHost {
    * format.
    */
   readonly followsRedis8: boolean;
+  /** Whether the checks of `guards.ts` apply. False before log format 11. */
+  readonly isGuarded: boolean;
   /** The protocol in which the script sees replies. */
   protocol: 2 | 3;
   readonly random: RedisRandom;

@@ -8,6 +8,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { invariant } from '../base/invariant.ts';
+import { GUARDS } from './guards.ts';
 import { CONSTANTS_END } from './lua-layout.ts';
 import { metered } from './metering.ts';
 
@@ -24,14 +25,15 @@ const SHIFT = 31;
 
 /** Returns the interpreter's instrumented WebAssembly code. */
 export function luaBinary(): Buffer {
-  return Buffer.from(metered(patchedCode(), CONSTANTS_END));
+  const code = Buffer.from(BYTES);
+  code[positionOf(HASH_STEP) + SHIFT_AT] = SHIFT;
+  const guards = new Map(GUARDS.map((guard) => [positionOf(guard.after) + guard.after.length, guard]));
+  return Buffer.from(metered(code, CONSTANTS_END, guards));
 }
 
-function patchedCode(): Buffer {
-  const code = Buffer.from(BYTES);
-  const at = code.indexOf(Buffer.from(HASH_STEP));
-  const again = code.indexOf(Buffer.from(HASH_STEP), at + 1);
+function positionOf(instructions: readonly number[]): number {
+  const at = BYTES.indexOf(Buffer.from(instructions));
+  const again = BYTES.indexOf(Buffer.from(instructions), at + 1);
   invariant(at !== -1 && again === -1, 'wasmoon-lua5.1 is not the expected build');
-  code[at + SHIFT_AT] = SHIFT;
-  return code;
+  return at;
 }

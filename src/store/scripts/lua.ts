@@ -14,7 +14,7 @@
  *
  * A script that exceeds a limit is terminated by an exception that `pcall` cannot catch. Restoring the next
  * image overwrites the state that it leaves. WebAssembly memory cannot shrink, so the whole interpreter is
- * replaced after a script has made it grow.
+ * replaced after a script has made it grow. It is also replaced after a trap.
  */
 import { invariant } from '../base/invariant.ts';
 import { writeLatin1 } from '../base/latin1.ts';
@@ -161,6 +161,7 @@ export interface LuaApi {
 interface Internals {
   readonly memory: WasmMemory;
   readonly fuel: WasmGlobal;
+  readonly guarded: WasmGlobal;
   readonly __indirect_function_table: WasmTable;
   malloc(bytes: number): number;
   free(at: number): void;
@@ -229,6 +230,8 @@ export class Lua {
    */
   #dirtyEnd = 0;
   #grown = false;
+  /** The value of the global `guarded`, which is slow to access. */
+  #isGuarded = false;
   /** Depth of protected calls. */
   #depth = 0;
 
@@ -344,8 +347,13 @@ export class Lua {
     };
   }
 
-  /** Restores an image, which may come from another interpreter instance. `steps`: the new step limit. */
-  restore({ data, heap }: Image, steps: number): void {
+  /**
+   * Restores an image, which may come from another interpreter instance. `steps`: the new step limit.
+   * `isGuarded`: whether the checks of `guards.ts` apply.
+   */
+  restore({ data, heap }: Image, steps: number, isGuarded = false): void {
+    if (isGuarded !== this.#isGuarded) this.#internals.guarded.value = Number(isGuarded);
+    this.#isGuarded = isGuarded;
     const end = this.#heapStart + heap.length;
     this.#dirtyEnd = Math.max(this.#dirtyEnd, this.#break());
     this.#depth = 0;
@@ -525,6 +533,7 @@ export class Lua {
     if (length > SHORT_TEXT) {
       this.surcharge(length * byteSteps);
       this.require(length);
+      if (at < 0 || at + length > this.#bytes.length) outOfBounds();
       return this.#bytes.latin1Slice(at, at + length);
     }
     let text = '';
@@ -534,6 +543,7 @@ export class Lua {
   }
 
   #write(at: number, text: string): void {
+    if (at + text.length > this.#bytes.length) outOfBounds();
     writeLatin1(this.#bytes, writable(at), text);
   }
 
@@ -581,9 +591,9 @@ export class Lua {
   #imports(code: WasmModule): WasmImports {
     const imports: WasmImports = {};
     for (const { module, name } of wasm.Module.imports(code)) {
-      // Imports for clocks, files and environment variables. No code that a script can reach calls them.
+      // Imports for clocks, files and environment variables. Only a corrupt interpreter calls them.
       (imports[module] ??= {})[name] = () => {
-        throw new Error(`the Lua interpreter called the unsupported import ${name}`);
+        throw new wasm.RuntimeError(`the Lua interpreter called the unsupported import ${name}`);
       };
     }
     const environment = { environ_sizes_get: () => 0, environ_get: () => 0 };
@@ -659,6 +669,10 @@ export class Lua {
 
 /** Returns an address that the interpreter has supplied, or traps as the interpreter's own store would. */
 function writable(at: number): number {
-  if (at < CONSTANTS_END) throw new wasm.RuntimeError('memory access out of bounds');
+  if (at < CONSTANTS_END) outOfBounds();
   return at;
+}
+
+function outOfBounds(): never {
+  throw new wasm.RuntimeError('memory access out of bounds');
 }

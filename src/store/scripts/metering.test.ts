@@ -17,6 +17,7 @@ function stepsOf(code: string): number {
     call: () => null,
     callSteps: 0,
     countsAll: true,
+    isGuarded: true,
     hasServer: true,
     followsRedis8: true,
     hasArity: () => true,

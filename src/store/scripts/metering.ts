@@ -20,16 +20,22 @@
  * its static offset is raised to match. A lower address wraps around, and fails the engine's own bounds
  * check.
  *
+ * **Guards.** The checks of `guards.ts` are inserted too, and do not count as instructions of a loop.
+ *
  * Only the kind of code that C compilers generate is supported. Anything else causes an error, and never
  * results in an unmetered module.
  */
 import { ByteWriter } from '../base/bytes.ts';
+import type { Guard } from './guards.ts';
 
 /**
  * The import that is called when the fuel is used up, of type () → i32. It belongs to a clock that scripts
  * cannot reach. A new import would shift the indexes of all functions.
  */
 export const REFUEL_IMPORT = '_emscripten_get_now_is_monotonic';
+
+/** The exported i32 globals that follow the module's own. */
+const ADDED_GLOBALS = ['fuel', 'guarded'];
 
 const ITERATION_COST_MAX = 8;
 /** Number of instructions in a loop's body that cost one step. */
@@ -116,11 +122,19 @@ interface Facts {
   /** The names of the imported functions. */
   readonly imports: string[];
   readonly constantsEnd: number;
+  /** The guards by their position in the module. */
+  readonly guards: ReadonlyMap<number, Guard>;
 }
 
-/** Returns the module with step counting, canonical NaNs, and read-only memory below `constantsEnd`. */
-export function metered(module: Uint8Array, constantsEnd: number): Uint8Array<ArrayBuffer> {
-  const facts: Facts = { parameters: [], functions: [], globals: 0, imports: [], constantsEnd };
+/**
+ * Returns the module with step counting, canonical NaNs, guards, and read-only memory below `constantsEnd`.
+ */
+export function metered(
+  module: Uint8Array,
+  constantsEnd: number,
+  guards: ReadonlyMap<number, Guard>,
+): Uint8Array<ArrayBuffer> {
+  const facts: Facts = { parameters: [], functions: [], globals: 0, imports: [], constantsEnd, guards };
   const writer = new ByteWriter(module.length * 2);
   writer.bytes(module.subarray(0, 8));
   const reader = new Reader(module, 8);
@@ -156,16 +170,19 @@ function writeSection(id: number, reader: Reader, end: number, facts: Facts, sec
       break;
     case SECTION.global:
       facts.globals = count;
-      section.varint(count + 1);
+      section.varint(count + ADDED_GLOBALS.length);
       section.bytes(reader.bytes.subarray(content, end));
-      for (const byte of [TYPE.i32, 1, OP.i32Const, 0, OP.end]) section.byte(byte);
+      for (const byte of ADDED_GLOBALS.flatMap(() => [TYPE.i32, 1, OP.i32Const, 0, OP.end]))
+        section.byte(byte);
       return;
     case SECTION.export:
-      section.varint(count + 1);
+      section.varint(count + ADDED_GLOBALS.length);
       section.bytes(reader.bytes.subarray(content, end));
-      section.string('fuel');
-      section.byte(EXPORT_GLOBAL);
-      section.varint(facts.globals);
+      for (const [at, name] of ADDED_GLOBALS.entries()) {
+        section.string(name);
+        section.byte(EXPORT_GLOBAL);
+        section.varint(facts.globals + at);
+      }
       return;
     case SECTION.code:
       section.varint(count);
@@ -208,9 +225,13 @@ interface LoopStart {
 
 /**
  * A position in a function's code where code is inserted: at the start of a loop, after an operation that may
- * yield a NaN, or before a store. `type`: that of the temporary value which the inserted code needs.
+ * yield a NaN, before a store, or at a guard. `type`: that of the temporary value which the inserted code
+ * needs.
  */
-type Insertion = LoopStart | { readonly kind: 'nan' | 'store'; readonly at: number; readonly type: number };
+type Insertion =
+  | LoopStart
+  | { readonly kind: 'guard'; readonly at: number; readonly guard: Guard }
+  | { readonly kind: 'nan' | 'store'; readonly at: number; readonly type: number };
 
 function writeFunction(reader: Reader, parameters: number, facts: Facts, section: ByteWriter): void {
   const { globals: fuel, constantsEnd } = facts;
@@ -223,10 +244,10 @@ function writeFunction(reader: Reader, parameters: number, facts: Facts, section
     reader.byte();
   }
   const codeAt = reader.at;
-  const insertions = insertionsOf(reader, end);
+  const insertions = insertionsOf(reader, end, facts);
   const body = new ByteWriter(2 * (end - groupsAt) + 64);
   // Adds one local for each type of temporary value.
-  const types = [...new Set(insertions.flatMap((each) => (each.kind === 'loop' ? [] : [each.type])))];
+  const types = [...new Set(insertions.flatMap((each) => ('type' in each ? [each.type] : [])))];
   body.varint(groups + types.length);
   body.bytes(reader.bytes.subarray(groupsAt, codeAt));
   for (const type of types) {
@@ -239,6 +260,7 @@ function writeFunction(reader: Reader, parameters: number, facts: Facts, section
     body.bytes(reader.bytes.subarray(reader.at, insertion.at));
     reader.at = insertion.at;
     if (insertion.kind === 'loop') writeIterationCheck(body, facts, insertion.cost);
+    else if (insertion.kind === 'guard') writeGuard(body, facts, insertion.guard);
     else if (insertion.kind === 'nan') writeNan(body, locals + types.indexOf(insertion.type));
     else writeStore(reader, body, locals + types.indexOf(insertion.type), constantsEnd);
   }
@@ -249,12 +271,14 @@ function writeFunction(reader: Reader, parameters: number, facts: Facts, section
 }
 
 /** Finds all insertions in a function's code. */
-function insertionsOf(reader: Reader, end: number): Insertion[] {
+function insertionsOf(reader: Reader, end: number, { guards }: Facts): Insertion[] {
   const insertions: Insertion[] = [];
   /** For each open block, its innermost enclosing loop with that loop's instruction count. */
   const open: (LoopBody | null)[] = [null];
   while (reader.at < end) {
     const start = reader.at;
+    const guard = guards.get(start);
+    if (guard !== undefined) insertions.push({ kind: 'guard', at: start, guard });
     const opcode = reader.byte();
     const loop = open.at(-1) ?? null;
     if (loop !== null) loop.instructions++;
@@ -358,6 +382,10 @@ function writeIterationCheck(writer: ByteWriter, { globals: fuel, imports }: Fac
   writer.varint(refuel);
   writer.byte(OP.drop);
   writer.byte(OP.end);
+}
+
+function writeGuard(writer: ByteWriter, { globals }: Facts, { code }: Guard): void {
+  for (const byte of code([OP.globalGet, globals + ADDED_GLOBALS.indexOf('guarded')])) writer.byte(byte);
 }
 
 /** Copies the store instruction at the reader, changed so that it traps below `constantsEnd`. */

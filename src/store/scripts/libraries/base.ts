@@ -112,6 +112,7 @@ const loadstring: HostFunction = (lua, state) => {
 
 /**
  * Replaces Lua's `load`. Reads all chunks before compiling, so that no script code runs during compilation.
+ * Such code could collect the chunk's name before the parser has anchored it (CVE-2025-49844).
  */
 const load: HostFunction = (lua, state) => {
   const { api } = lua;
