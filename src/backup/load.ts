@@ -210,7 +210,7 @@ async function loadChain(
   const hint = catalogue.hintFor(until);
   if (chain === null && start !== until)
     throw new BackupError(
-      `${archive.path}: can't restore ${timeText(until ?? 0)}, because its backup from then has later writes of a shard with a faster clock${hint || '; pass a later --until'}`,
+      `${archive.path}: can't restore ${timeText(until ?? 0)}. Another shard had a faster clock, so the backup of that time already contains later writes${hint || '; pass a later --until'}`,
     );
   if (chain === null) {
     const problem =
