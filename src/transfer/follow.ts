@@ -4,21 +4,14 @@ import { CommandError } from '../common/command-error.ts';
 import type { LeftOut } from '../files/load.ts';
 import { ConnectionLost } from '../resp-client/address.ts';
 import type { Attempt, Job } from './attempt.ts';
-import {
-  Copier,
-  DIVERGED,
-  ENDED,
-  LEFT_OUT,
-  statusOf,
-  TransferEnded,
-  type TransferStatus,
-} from './cluster/copier.ts';
+import { Copier, ENDED, LEFT_OUT, statusOf, TransferEnded, type TransferStatus } from './cluster/copier.ts';
 import { LeftOutKeys } from './cluster/left-out.ts';
 import { runExport } from './export/export.ts';
 import { runImport } from './import/import.ts';
 import { failureOf, labelOf, type RedisTarget } from './redis/node.ts';
 import { Redis } from './redis/redis.ts';
 import { Reporter } from './reporter.ts';
+import { DIVERGED } from '../store/shard/transfer-phase.ts';
 import { actionFor, Diverged, Interrupted, phaseOf } from './state-machine.ts';
 
 const RETRY_MS = 500;

@@ -13,10 +13,11 @@
  * `--abandon` leads from any phase to `idle`.
  */
 import { CommandError } from '../common/command-error.ts';
-import { DIVERGED, positionOf, type TransferStatus } from './cluster/copier.ts';
+import { DIVERGED, type TransferPhase, transferPhaseOf } from '../store/shard/transfer-phase.ts';
+import { positionOf, type TransferStatus } from './cluster/copier.ts';
 
 export type Direction = TransferStatus['direction'];
-type Phase = 'idle' | 'copying' | 'following' | 'diverged' | 'cutover' | 'finished';
+type Phase = TransferPhase | 'idle' | 'diverged';
 
 interface Actions {
   follow: 'start' | 'resume';
@@ -87,10 +88,7 @@ const TABLE: { readonly [Request in keyof Actions]: Record<Phase, Actions[Reques
 
 export function phaseOf(direction: Direction, status: TransferStatus | null): Phase {
   if (status?.direction !== direction) return 'idle';
-  if (status.isFinished) return 'finished';
-  if (positionOf(status, DIVERGED)) return 'diverged';
-  if (status.cutover !== '') return 'cutover';
-  return status.behindMs === null ? 'copying' : 'following';
+  return !status.isFinished && positionOf(status, DIVERGED) ? 'diverged' : transferPhaseOf(status);
 }
 
 /** Throws if the current phase does not allow the request. */

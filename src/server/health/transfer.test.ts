@@ -48,3 +48,14 @@ test('a full copy that reports has stalled if the data does not grow for minutes
   });
   expect(problems).toEqual([null, null, 'stalled', null]);
 });
+
+test.each<[Partial<TransferState>, string]>([
+  [{ behindMs: null }, 'copying'],
+  [{}, 'following'],
+  [{ positions: [['diverged', 'emptied']] }, 'following'],
+  [{ cutover: 'x' }, 'cutover'],
+  [{ cutover: 'x', behindMs: null }, 'cutover'],
+  [{ direction: 'export', isFinished: true }, 'finished'],
+])('a transfer with %j publishes the phase %s', (state, phase) => {
+  expect(new TransferHealth().status(transferWith(state), DATA, NOW)?.phase).toBe(phase);
+});

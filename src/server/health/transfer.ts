@@ -1,5 +1,6 @@
 /** Describes a live import or export for the status and its alarm. */
 import type { Transfer } from '../../store/shard/transfer.ts';
+import { DIVERGED, transferPhaseOf } from '../../store/shard/transfer-phase.ts';
 import type { TransferStatus } from '../status.ts';
 
 /** A running copier reports several times per second, and an election takes less than this. */
@@ -8,8 +9,6 @@ const BEHIND_MS_MAX = 60_000;
 const CUTOVER_MS_MAX = 120_000;
 /** A large Redis needs minutes to save its snapshot, and may send nothing until then. */
 const STALLED_MS_MAX = 300_000;
-/** The position in which a copier records why it can't continue. */
-const DIVERGED = 'diverged';
 
 type Problem = NonNullable<TransferStatus['problem']>;
 
@@ -27,13 +26,13 @@ export class TransferHealth {
     else if (this.#copied?.bytes !== data.bytes) this.#copied = { bytes: data.bytes, since: now };
     if (state === null || (state.isFinished && !isReadOnly)) return null;
     const { direction, peer, cutover } = state;
-    if (state.isFinished) {
+    const phase = transferPhaseOf(state);
+    if (phase === 'finished') {
       const summary = `the data has moved to Redis at ${peer}, and the cluster is read-only`;
-      return { direction, peer, phase: 'finished', behindMs: 0, silentMs: 0, problem: 'moved', summary };
+      return { direction, peer, phase, behindMs: 0, silentMs: 0, problem: 'moved', summary };
     }
     const silentMs = Math.max(0, now - state.reportedAt);
     const behindMs = state.behindMs === null ? null : state.behindMs + silentMs;
-    const phase = behindMs === null ? 'copying' : cutover === '' ? 'following' : 'cutover';
     const what = direction === 'import' ? `the import from ${peer}` : `the export to ${peer}`;
     const report = (problem: Problem | null, text: string): TransferStatus => {
       const summary = `${what} ${text}${isReadOnly ? ', and the cluster is read-only' : ''}`;

@@ -20,8 +20,6 @@ const TAKEOVER_MS = 3000;
 export const CONFIRMED_CUTOVER = 'cutover';
 /** Present if --lossy was needed: see `left-out.ts`. */
 export const LEFT_OUT = 'left out';
-/** Why Redis no longer holds the data set of the transfer; empty if it does again. */
-export const DIVERGED = 'diverged';
 
 export function positionOf({ positions }: TransferState, source: string): string | undefined {
   return positions.find(([name]) => name === source)?.[1];

@@ -1,7 +1,8 @@
 /** The cluster's copy of Redis. Every step that starts an import or replaces its data is here. */
 import { CommandError } from '../../common/command-error.ts';
 import type { Attempt } from '../attempt.ts';
-import { DIVERGED, positionOf, type TransferStatus } from '../cluster/copier.ts';
+import { DIVERGED } from '../../store/shard/transfer-phase.ts';
+import { positionOf, type TransferStatus } from '../cluster/copier.ts';
 import { contentsAtRisk } from '../data/contents-at-risk.ts';
 import { DataSet } from '../data/data-set.ts';
 import type { Redis } from '../redis/redis.ts';
