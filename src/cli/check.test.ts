@@ -124,7 +124,7 @@ test('check reports that a running node uses the directory, and does not disturb
 test('check reports a missing directory and an empty one', async () => {
   await kvorum('check', join(directory, 'nowhere'));
   expect(process.exitCode).toBe(2);
-  expect(err[0]).toMatch(/^kvorum: .*nowhere can't be read: Error: ENOENT/);
+  expect(err[0]).toMatch(/^kvorum: .*nowhere: there is no such directory/);
   await kvorum('check', directory);
   expect(process.exitCode).toBe(0);
   expect(out[0]).toContain('empty: the directory was never initialized');

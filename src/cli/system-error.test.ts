@@ -9,6 +9,10 @@ test.each(['EACCES', 'EROFS'])('%s for an output file names its directory, and s
   );
 });
 
+test('a missing directory of an output file is named, instead of the temporary file', () => {
+  expect(() => throwOutputError('/app/x', failure('ENOENT'))).toThrow('the directory /app does not exist');
+});
+
 test('other errors of an output file keep their own remedy', () => {
   expect(() => throwOutputError('x', failure('ENOSPC'))).toThrow('free some space');
 });

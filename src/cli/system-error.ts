@@ -1,7 +1,7 @@
 /** File and disk errors are not bugs, so they are reported with a message and without a stack trace. */
 import { dirname, resolve } from 'node:path';
 import { BackupError } from '../backup/errors.ts';
-import { remedyOf } from '../wal/errors.ts';
+import { isMissing, remedyOf } from '../wal/errors.ts';
 import { CommandError } from '../common/command-error.ts';
 
 const PERMISSION_REMEDY = 'choose another path, or run the command as a user who may access this one';
@@ -12,6 +12,11 @@ const PERMISSION_REMEDY = 'choose another path, or run the command as a user who
  */
 export function toCommandError(error: unknown, reword = (message: string): string => message): unknown {
   if (!(error instanceof BackupError || (error instanceof Error && 'code' in error))) return error;
+  if (isMissing(error) && 'path' in error)
+    return new CommandError(
+      reword(`${String(error.path)}: there is no such file or directory; check the path`),
+      { cause: error },
+    );
   const remedy = 'code' in error && error.code === 'EACCES' ? PERMISSION_REMEDY : remedyOf(error);
   const message = remedy === null ? error.message : `${error.message}; ${remedy}`;
   return new CommandError(reword(message), { cause: error });
@@ -25,6 +30,11 @@ export function throwCommandError(error: unknown): never {
 /** Reports a failure to create the output `file` of a command that can also write to standard output. */
 export function throwOutputError(file: string, error: unknown): never {
   const { code, path = file } = error as NodeJS.ErrnoException;
+  if (code === 'ENOENT')
+    throw new CommandError(
+      `${file}: the directory ${dirname(resolve(path))} does not exist; create it, or choose another path`,
+      { cause: error },
+    );
   if (code !== 'EACCES' && code !== 'EROFS') throwCommandError(error);
   throw new CommandError(
     `${file}: this user can't create files in ${dirname(resolve(path))} (${code}); choose another directory, or pass - as the file and redirect the output`,

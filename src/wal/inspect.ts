@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import type { Configuration, EntryType } from '../raft/types.ts';
-import { CorruptError, REMEDIES, WalError } from './errors.ts';
+import { isMissing, CorruptError, REMEDIES, WalError } from './errors.ts';
 import { examine, type Examination, type Finding } from './examine.ts';
 import { CLAIM_FILE, IDENTITY_FILE, readClaim, type Identity } from './identity.ts';
 import { isLocked } from './lock.ts';
@@ -92,6 +92,8 @@ export interface Inspection {
 /** Inspects a directory. Rejects with a `WalError` if a file can't be read at all. */
 export async function inspectDirectory(directory: string): Promise<Inspection> {
   const inUse = await isLocked(directory).catch((error: unknown) => {
+    if (isMissing(error))
+      throw new WalError('WAL_IO', `${directory}: there is no such directory; check the path`, error);
     throw new WalError('WAL_IO', `${directory} can't be read: ${String(error)}`, error);
   });
   return inspect(nodeStorage, directory, inUse);

@@ -276,7 +276,7 @@ test('a rejected command stops the import, and the error reports how many comman
 });
 
 test.each([
-  [['import', 'nowhere.rdb', '--into', 'x'], "no such file or directory, stat 'nowhere.rdb'"],
+  [['import', 'nowhere.rdb', '--into', 'x'], 'nowhere.rdb: there is no such file or directory'],
   [['import', SNAPSHOT, '--into', 'x', '--to', 'a:1'], 'pass only one of them'],
   [['import', SNAPSHOT, '--to', 'a'], '--to: "a" is not a valid address; use <host>:<port>'],
   [['import', SNAPSHOT, '--to', '127.0.0.1:1'], '127.0.0.1:1: connect ECONNREFUSED'],
@@ -474,7 +474,7 @@ test('a system error is reported without a stack trace', async () => {
   expect(await kvorum('export', folder, '--from', store, '--format', 'rdb')).toContain(
     ': a directory; expected',
   );
-  expect(await kvorum('export', join(folder, 'no', 'x.rdb'), '--from', store)).toContain('ENOENT');
+  expect(await kvorum('export', join(folder, 'no', 'x.rdb'), '--from', store)).toContain('does not exist');
   expect(process.exitCode).toBe(1);
 });
 
