@@ -94,7 +94,8 @@ function reviewed(config: NodeConfig, file: ConfigFile | undefined, log: Logger)
   const declarations = file && acceptFile(file, config, log);
   // The other subcommands read these variables.
   const variables = { ...process.env, [URL_VARIABLE]: '', [CONFIG_VARIABLE]: '' };
-  for (const warning of [...unknownVariables(variables), ...warningsOf(config)]) log.warn(warning);
+  for (const warning of unknownVariables(variables)) log.warn(warning);
+  for (const warning of warningsOf(config)) log.warn(withVariables(warning));
   return { ...config, file, declarations };
 }
 

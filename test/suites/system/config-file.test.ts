@@ -240,6 +240,12 @@ test.each([
   expect((await startKvorum(line.split(' '), options).ended).err).toMatch(message);
 });
 
+test('a warning names the variable that has caused it', async () => {
+  const options = { cwd: dirname(fileWith('')), env: { KVORUM_FSYNC: 'never' } };
+  const { out, err } = await startKvorum(['serve', '--check'], options).ended;
+  expect(out + err).toContain('(KVORUM_FSYNC sets --fsync)');
+});
+
 test.each(['kvorum.conf', 'kvorum.conf/data'])('--check rejects the data directory %s', async (path) => {
   expect(await tryKvorum('serve', fileWith(`data-dir ${path}`), '--check')).toEqual({
     code: 1,
