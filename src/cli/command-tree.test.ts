@@ -113,14 +113,19 @@ test.each(['repl own:1 PING', 'import a.rdb --to own:1', 'export a.rdb --from ow
   },
 );
 
+test('--help lists every command in a group', () => {
+  expect(helpOf(program())).not.toContain('Commands:');
+});
+
 test('serve --help lists every setting under a heading', () => {
   const serve = new Map(treeOf(program())).get('serve')!;
   const sections = helpOf(serve).split('\n\n');
   const headingOf = (flag: string): string | undefined =>
     sections.find((section) => section.includes(`\n  --${flag} `))?.split('\n', 1)[0];
   for (const { flag } of Object.values(SETTINGS)) expect(headingOf(flag), flag).toMatch(/^(?!Options)\w+:$/);
-  expect(['data-dir', 'join', 'backup-keep', 'tls-ca', 'proxy'].map(headingOf)).toEqual([
-    'Node:',
+  expect(sections[sections.findIndex((section) => section.startsWith('Options:')) + 1]).toMatch(/^Common:/);
+  expect(['data-dir', 'learner', 'backup-keep', 'tls-ca', 'proxy'].map(headingOf)).toEqual([
+    'Common:',
     'Cluster:',
     'Backups:',
     'TLS:',

@@ -1,6 +1,7 @@
 /** The examples that end each help page, and the sections of `kvorum serve --help`. */
 import type { Command } from 'commander';
-import type { Config } from '../server/config/config.ts';
+import { type Config, type Setting, SETTINGS } from '../server/config/config.ts';
+import { optionOf } from './options.ts';
 
 /** By the words after `kvorum`. `command-tree.test.ts` parses every example. */
 const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
@@ -10,7 +11,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
     'serve kvorum.conf --check',
     'serve --id n2 --port 6382 --data-dir ./data-n2 --join http://127.0.0.1:7380',
   ],
-  dev: ['dev', 'dev --shards 2 -- --proxy'],
+  dev: ['dev', 'dev --cluster-enabled no', 'dev --shards 2 -- --log-level debug'],
   status: ['status', 'status --check --url 10.0.0.1:7380,10.0.0.2:7380'],
   doctor: ['doctor --url 10.0.0.1:7380', 'doctor --data-dir /var/lib/kvorum'],
   top: ['top memory', 'top clients --url 10.0.0.1:7380'],
@@ -74,19 +75,54 @@ export function addExamples(command: Command, path: readonly string[] = []): voi
   for (const verb of command.commands) addExamples(verb, [...path, verb.name()]);
 }
 
+export function firstSentenceOf(text: string): string {
+  return text.replace(/\. .*/, '.');
+}
+
+/** The settings that most nodes need. They are listed first, in this order. */
+const COMMON: readonly (keyof Config)[] = [
+  'port',
+  'host',
+  'dataDir',
+  'memory',
+  'password',
+  'clusterEnabled',
+  'id',
+  'peers',
+  'join',
+  'clusterSecret',
+];
+
 /** A setting without a section of its own stays in that of the previous row of the settings table. */
-export const SECTIONS: Readonly<Partial<Record<keyof Config, string>>> = {
-  id: 'Node:',
-  peers: 'Cluster:',
+const SECTIONS: Readonly<Partial<Record<keyof Config, string>>> = {
+  id: 'Cluster:',
   announce: 'Clients:',
   fsync: 'Storage:',
   backupTo: 'Backups:',
   compareEveryMs: 'Cluster:',
-  memory: 'Node:',
-  clusterSecret: 'Passwords:',
+  clusterSecret: 'Security:',
   tlsCert: 'TLS:',
   maxClients: 'Clients:',
   sentinelPort: 'Sentinel:',
   proxy: 'Clients:',
   logLevel: 'Logging:',
 };
+
+const SETTINGS_NOTE = `
+Each setting also has a variable, such as KVORUM_DATA_DIR for --data-dir.
+docs/reference/configuration.md describes the settings in full.`;
+
+/** Adds an option for each setting of a node, with the first sentence of its description. */
+export function addSettings(command: Command): void {
+  const add = (setting: Setting<unknown>, heading: string): void => {
+    const brief = { ...setting, description: firstSentenceOf(setting.description) };
+    command.addOption(optionOf(brief, { namesVariable: false }).helpGroup(heading));
+  };
+  for (const name of COMMON) add(SETTINGS[name], 'Common:');
+  let section = '';
+  for (const name of Object.keys(SETTINGS) as (keyof Config)[]) {
+    section = SECTIONS[name] ?? section;
+    if (!COMMON.includes(name)) add(SETTINGS[name], section);
+  }
+  command.addHelpText('after', SETTINGS_NOTE);
+}

@@ -12,12 +12,21 @@ export function jsonOption(): Option {
   return new Option('--json', 'print JSON instead of text');
 }
 
-export function optionOf(setting: Setting<unknown>): Option {
+export function optionOf(
+  setting: Setting<unknown>,
+  { namesVariable = true }: { namesVariable?: boolean } = {},
+): Option {
   const { flag, argument, description } = setting;
   const fallback = setting.defaultNote ?? (argument === null ? undefined : setting.default);
-  const notes = [variableOf(setting), ...(fallback === undefined ? [] : [`default: ${fallback}`])];
+  const notes = [
+    ...(namesVariable ? [variableOf(setting)] : []),
+    ...(fallback === undefined ? [] : [`default: ${fallback}`]),
+  ];
   const flags = argument === null ? `--${flag}` : `--${flag} ${argument}`;
-  return new Option(flags, `${description} (${notes.join(', ').replaceAll('`', '')})`);
+  return new Option(
+    flags,
+    notes.length === 0 ? description : `${description} (${notes.join(', ').replaceAll('`', '')})`,
+  );
 }
 
 /** Maps commander's option names (the flag in camel case) to the names in the table of settings. */

@@ -3,6 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { SETTINGS } from '../server/config/config.ts';
 import { ioError } from '../wal/errors.ts';
 import { ConfigError } from '../server/config/values.ts';
+import { VERSION } from '../server/version.ts';
 import { program, run, withReplOptionsFirst } from './program.ts';
 import { explain } from './serve.ts';
 
@@ -109,6 +110,23 @@ test.each([
     expect((await mistyped(line)).code).toBe(code);
   },
 );
+
+test.each([
+  ['start', 'kvorum serve'],
+  ['repl -p 6381 PING', 'kvorum repl 127.0.0.1:6380'],
+  ['repl -a hunter2 PING', '--password'],
+  ['backup verify nowhere', 'kvorum: nowhere: there is no such file or directory'],
+  ['dev --nodes 0 --cluster-enabled no', '--nodes: "0"'],
+])('the error for "%s" says what to correct', async (line, advice) => {
+  expect(await mistyped(line)).toEqual({ code: 1, text: expect.stringContaining(advice) });
+});
+
+test('kvorum version prints the version', async () => {
+  const stdout = vi.spyOn(process.stdout, 'write').mockReturnValue(true);
+  onTestFinished(() => stdout.mockRestore());
+  expect(await mistyped('version')).toEqual({ code: 0, text: '' });
+  expect(stdout).toHaveBeenCalledWith(`${VERSION}\n`);
+});
 
 test('cluster move rejects an address that is not a URL', async () => {
   expect(await mistyped('cluster move n3 127.0.0.1:7380')).toEqual({

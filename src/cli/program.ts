@@ -8,7 +8,6 @@ import { heapBytes } from '../memory/heap.ts';
 import { tooLittleMemory } from '../memory/minimum.ts';
 import { availableMemory } from '../memory/process-memory.ts';
 import { FORMATS, IMPORT_FORMATS } from '../formats/format.ts';
-import { type Config, SETTINGS } from '../server/config/config.ts';
 import { VERSION } from '../server/version.ts';
 import { readConfigFile } from '../server/config/file.ts';
 import { adviceOn } from '../server/config/redis-directives.ts';
@@ -19,10 +18,10 @@ import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
 import { memoryOption } from './backup/source.ts';
 import { CommandError, NoResponse } from '../common/command-error.ts';
-import { addExamples, SECTIONS } from './help.ts';
+import { addExamples, addSettings, firstSentenceOf } from './help.ts';
 import { applyCommand } from './apply/command.ts';
 import { initCommand } from './init/command.ts';
-import { flagsOf, jsonOption, optionOf, type PrepareProcess, prepareWith } from './options.ts';
+import { flagsOf, jsonOption, type PrepareProcess, prepareWith } from './options.ts';
 import { redactArguments, redactUsageError } from './redact.ts';
 import { shardCommand } from './shard/commands.ts';
 import { lockCommand, locksCommand, watchCommand } from './shell/commands.ts';
@@ -50,7 +49,9 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
       );
     if (/^--config(?:=|$)|^[^-].*\.conf$/.test(argv[2] ?? ''))
       throw new CommandError('to start a node with a configuration file, run: kvorum serve <file>');
-    await kvorum.parseAsync(withReplOptionsFirst(argv));
+    if (argv[2] === 'start')
+      throw new CommandError('to start a node, run: kvorum serve; for a cluster on this machine: kvorum dev');
+    await kvorum.parseAsync(argv[2] === 'version' ? argv.with(2, '--version') : withReplOptionsFirst(argv));
   } catch (error) {
     if (!(error instanceof ConfigError) && !(error instanceof CommandError)) throw error;
     noteError(error instanceof ConfigError ? withVariables(error.message) : error.message);
@@ -79,38 +80,39 @@ export function program(prepare: PrepareProcess = async () => null): Command {
     // With their arguments, the commands leave so little room that commander does not wrap the descriptions.
     .configureHelp({
       subcommandTerm: (command) => command.name(),
-      subcommandDescription: (command) => command.description().replace(/\. .*/, '.'),
+      subcommandDescription: (command) => firstSentenceOf(command.description()),
     });
   // For `repl`, all arguments after the name of a Redis command belong to that command, even if they look
   // like options.
   kvorum.enablePositionalOptions();
-  kvorum.addCommand(serveCommand(prepare));
-  kvorum.addCommand(devCommand());
-  kvorum.addCommand(initCommand());
-  kvorum.addCommand(applyCommand());
-  kvorum.addCommand(statusCommand());
-  kvorum.addCommand(doctorCommand());
-  kvorum.addCommand(topCommand());
-  kvorum.addCommand(clusterCommand());
-  kvorum.addCommand(shardCommand());
-  kvorum.addCommand(checkCommand());
-  kvorum.addCommand(recoverCommand());
-  kvorum.addCommand(backupCommand(prepare));
-  kvorum.addCommand(restoreCommand(prepare));
-  kvorum.addCommand(replCommand());
-  kvorum.addCommand(lockCommand());
-  kvorum.addCommand(locksCommand());
-  kvorum.addCommand(watchCommand());
-  kvorum.addCommand(importCommand(prepare));
-  kvorum.addCommand(exportCommand());
-  kvorum.addCommand(compareCommand());
+  const groups = {
+    'Run nodes:': [serveCommand(prepare), devCommand(), initCommand(), applyCommand()],
+    'Use the data:': [replCommand(), watchCommand(), lockCommand(), locksCommand()],
+    'Inspect and manage a cluster:': [
+      statusCommand(),
+      doctorCommand(),
+      topCommand(),
+      clusterCommand(),
+      shardCommand(),
+    ],
+    'Back up and recover:': [
+      backupCommand(prepare),
+      restoreCommand(prepare),
+      checkCommand(),
+      recoverCommand(),
+    ],
+    'Move data in and out:': [importCommand(prepare), exportCommand(), compareCommand()],
+  };
+  for (const [heading, commands] of Object.entries(groups))
+    for (const command of commands) kvorum.addCommand(command.helpGroup(heading));
+  kvorum.commandsGroup('Help:').helpCommand('help [command]', 'Show the options and examples of a command.');
   addExamples(kvorum);
   redactUsageErrors(kvorum);
   return kvorum;
 }
 
 function redactUsageErrors(command: Command): void {
-  const reword = command.name() === 'serve' ? withRedisAdvice : String;
+  const reword = { serve: withRedisAdvice, repl: withRedisCliAdvice }[command.name()] ?? String;
   command.configureOutput({ outputError: (text, write) => write(reword(redactUsageError(text))) });
   for (const verb of command.commands) redactUsageErrors(verb);
 }
@@ -156,7 +158,14 @@ function statusCommand(): Command {
 function devCommand(): Command {
   return new Command('dev')
     .description('Run a cluster on this machine, with one log for all nodes, until Ctrl-C.')
-    .argument('[settings...]', 'after --: flags of kvorum serve for every node, for example -- --proxy')
+    .argument(
+      '[settings...]',
+      'after --: flags of kvorum serve for every node, for example -- --log-level debug',
+    )
+    .option(
+      '--cluster-enabled <switch>',
+      'with "no", every node serves all requests, like a single Redis server',
+    )
     .option('--nodes <count>', 'number of nodes in each shard', `${DEV_DEFAULTS.nodes}`)
     .option('--shards <count>', 'number of shards, which get equal shares of the slots', '1')
     .option(
@@ -165,10 +174,15 @@ function devCommand(): Command {
       `${DEV_DEFAULTS.port}`,
     )
     .option('--data-dir <path>', 'directory for the data directories of all nodes', DEV_DEFAULTS.dataDir)
-    .action(async (settings: string[], flags: DevFlags) => {
-      const { dev } = await import('./dev/dev.ts');
-      await dev(flags, settings);
-    });
+    .action(
+      async (settings: string[], { clusterEnabled, ...flags }: DevFlags & { clusterEnabled?: string }) => {
+        const { dev } = await import('./dev/dev.ts');
+        await dev(
+          flags,
+          clusterEnabled === undefined ? settings : [`--cluster-enabled=${clusterEnabled}`, ...settings],
+        );
+      },
+    );
 }
 
 function doctorCommand(): Command {
@@ -497,17 +511,19 @@ function withRedisAdvice(text: string): string {
   return advice === null ? text : `${error}; ${advice}\n`;
 }
 
+/** Explains what replaces the connection options of `redis-cli`. */
+function withRedisCliAdvice(text: string): string {
+  if (!/unknown option '(?:-[panu]|--port|--host)\b/.test(text)) return text;
+  return `${text.split('\n', 1)[0]}; pass an address, as in kvorum repl 127.0.0.1:6380 or kvorum repl redis://127.0.0.1:6380/1, and a password with --password\n`;
+}
+
 function serveCommand(prepare: PrepareProcess): Command {
   const command = new Command('serve')
     .description('Run one node of a cluster, or a cluster of one.')
     .argument('[file]', 'configuration file in the syntax of redis.conf; flags and variables override it')
     .option('--config <file>', 'the same as the argument')
     .option('--check', 'check the settings without starting the node; exit with 1 if they are invalid');
-  let section = '';
-  for (const name of Object.keys(SETTINGS) as (keyof Config)[]) {
-    section = SECTIONS[name] ?? section;
-    command.addOption(optionOf(SETTINGS[name]).helpGroup(section));
-  }
+  addSettings(command);
   return command.action(async (argument: string | undefined, given: Record<string, string | true>) => {
     const { config: option, check } = command.opts<{ config?: string; check?: true }>();
     if (argument !== undefined && option !== undefined)

@@ -14,6 +14,7 @@ import { partOf } from '../../backup/shard-part.ts';
 import { holdsShards, sourcesByCluster, withShardSources } from '../../backup/shard-sources.ts';
 import { columns } from '../columns.ts';
 import { CommandError } from '../../common/command-error.ts';
+import { counted } from '../../files/plurals.ts';
 import { quoted } from '../recover.ts';
 import { type JsonFlag, print } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
@@ -228,7 +229,7 @@ async function describedCut(cut: Cut): Promise<Description> {
   for (const name of cut.names) parts.push(await cut.load(name).then(describedAlone));
   const keys = parts.reduce((sum, part) => sum + part.keys, 0);
   const { completeUntil } = cut;
-  const total = `  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(completeUntil)}`;
+  const total = `  ${counted(keys, 'key')} in the shards ${cut.names.join(', ')}, as of ${timeText(completeUntil)}`;
   const lines = [total, ...parts.flatMap((part) => ['', ...part.lines])];
   return { keys, completeUntil, shards: parts.flatMap(({ shards }) => shards), missingShards: [], lines };
 }

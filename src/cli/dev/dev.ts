@@ -201,9 +201,9 @@ function greeting(
   return [
     `The cluster is ready, and ${leaders.map(({ place }) => [place.id, 'leads', ...ofShards(place.shard)].join(' ')).join(', ')}.\n`,
     block(table),
-    ...(settings.some((word) => PROXY_FLAGS.test(word))
+    ...(nodes.length === 1 || settings.some((word) => PROXY_FLAGS.test(word))
       ? []
-      : ofShards('Clients need cluster mode, unless dev is started with: -- --proxy\n')),
+      : ['Clients need cluster mode, unless dev is started with --cluster-enabled no.\n']),
     `Open the console in a browser: ${url}/\n`,
     'Try in another shell:\n',
     block(tries),

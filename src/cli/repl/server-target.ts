@@ -178,7 +178,7 @@ export class ServerTarget implements ReplTarget {
     if (name === undefined) this.#oneShardUntil = performance.now() + ONE_SHARD_MS;
     else
       this.#listener.onNotice(
-        `${command.toUpperCase()} covers only the shard ${name}, one of ${count}, unless the node runs with --proxy`,
+        `${command.toUpperCase()} covers only the shard ${name}, one of ${count}, unless the node runs with --cluster-enabled no`,
       );
   }
 

@@ -153,7 +153,7 @@ export function warningsOf(config: Config): string[] {
   if (beyond !== null) warnings.push(beyond);
   if (config.relaxedOrder && !forwardsRequests(config))
     warnings.push(
-      '--relaxed-order: has no effect on a node that redirects clients; add --proxy, or leave it out',
+      '--relaxed-order: has no effect on a node that redirects clients; add --cluster-enabled no, or leave it out',
     );
   if (config.fsync !== 'always') {
     warnings.push(

@@ -602,7 +602,7 @@ test('a password of several words is one secret, but a comment is not part of it
 
 test('--relaxed-order causes a warning unless the node forwards requests', () => {
   const warningsWith = (flags: Flags) => warningsOf(readConfig({ ...flags, relaxedOrder: true }, {}));
-  expect(warningsWith({})).toEqual([expect.stringContaining('add --proxy')]);
+  expect(warningsWith({})).toEqual([expect.stringContaining('add --cluster-enabled no')]);
   for (const flags of [{ proxy: 'yes' }, { clusterEnabled: 'no' }, { sentinelPort: '0' }])
     expect(warningsWith(flags)).toEqual([]);
 });

@@ -510,7 +510,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'relaxed-order',
     argument: null,
     description:
-      'With --proxy and several shards: send the pipelined requests of a connection to all shards concurrently. They then take effect in order only within each hash slot, as with a cluster client.',
+      'At a proxy of several shards: send the pipelined requests of a connection to all shards concurrently, so that they take effect in order only within each hash slot, as with a cluster client.',
     default: 'false',
     read: readSwitch,
   },
@@ -518,7 +518,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'cluster-enabled',
     argument: '<switch>',
     description:
-      'With "no", clients see a single Redis server: the node rejects CLUSTER commands, and reports cluster_enabled:0. Implies --standalone. Replication is not affected.',
+      'With "no", the node is a proxy: it serves all requests, like a single Redis server. It forwards them to the leader, rejects CLUSTER commands, and reports cluster_enabled:0. Implies --standalone. Replication is not affected.',
     default: 'yes',
     read: readSwitch,
   },
@@ -559,7 +559,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'proxy',
     argument: null,
     description:
-      'Forward requests to the leader instead of redirecting clients, for clients that do not follow redirects.',
+      'Forward requests to the leader instead of redirecting clients; part of --cluster-enabled no.',
     default: 'false',
     defaultWith: { applies: ({ standalone }) => standalone, value: 'true' },
     read: readSwitch,
@@ -568,8 +568,9 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'unknown-outcome',
     argument: '<way>',
     description:
-      'How a client learns that the outcome of its write is unknown after a change of leader: "error" replies -UNKNOWN, "disconnect" closes the connection, which client libraries for Redis understand. With --standalone or --sentinel-port, the default is "disconnect".',
+      'How a client learns that the outcome of its write is unknown after a change of leader: "error" replies -UNKNOWN, "disconnect" closes the connection, which client libraries for Redis understand.',
     default: 'error',
+    defaultNote: '`error`; `disconnect` with `--cluster-enabled no`, `--standalone` or `--sentinel-port`',
     defaultWith: {
       applies: ({ standalone, sentinelPort }) => standalone || sentinelPort !== null,
       value: 'disconnect',
