@@ -117,6 +117,8 @@ export const FORMAT_OF = {
 
   /** The blocked consumers of followers wait in the leader's queues, and entries name them by tickets. */
   waitsAtLeader: 11,
+  /** RESTORE and FUNCTION RESTORE accept any RDB version, if they know the type of the value. */
+  anyDumpVersion: 11,
   /** Members forward requests over a long-lived connection. */
   forwardingChannel: 11,
   /** Nodes report the numbers of their subscribers to each other. */

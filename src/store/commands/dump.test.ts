@@ -2,7 +2,10 @@
  * DUMP and RESTORE as commands. The contents of dumps are tested in `test/suites/unit/dumps.slow.test.ts`.
  */
 import { describe, expect, test } from 'vitest';
+import { tooNew } from '../encoding/logged.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { crc64 } from '../rdb/crc64.ts';
+import { callOf } from '../table.ts';
 import { eventsOf, Harness } from '../testing/harness.ts';
 
 /** Appends a version and a checksum. */
@@ -48,6 +51,28 @@ describe('RESTORE', () => {
     expect(harness.run('GET', 'key')).toBe('value');
     expect(harness.run('EXISTS', 'new')).toBe(0);
   });
+
+  test.for([15, 81])(
+    'accepts the known types of the unknown RDB version %i, from format 11 on',
+    (version) => {
+      const dump = sealed('\x00\x01a', version);
+      const harness = new Harness(FORMAT_OF.anyDumpVersion);
+      expect(harness.run('RESTORE', 'key', '0', dump)).toBe('OK');
+      expect(harness.run('GET', 'key')).toBe('a');
+      expect(harness.run('RESTORE', 'new', '0', sealed('\x40\x01a', version))).toEqual(
+        new Error('ERR Bad data format'),
+      );
+      expect(harness.run('FUNCTION', 'RESTORE', sealed('', version))).toBe('OK');
+
+      const older = FORMAT_OF.anyDumpVersion - 1;
+      const rejected = new Error('ERR DUMP payload version or checksum are wrong');
+      expect(new Harness(older).run('RESTORE', 'key', '0', dump)).toEqual(rejected);
+      expect(new Harness(older).run('FUNCTION', 'RESTORE', sealed('', version))).toEqual(rejected);
+      expect(tooNew(callOf(['RESTORE', 'key', '0', dump]), older)).toContain('needs version 11');
+      for (const corrupt of ['', `?${dump}`])
+        expect(tooNew(callOf(['RESTORE', 'key', '0', corrupt]), older)).toBe(null);
+    },
+  );
 
   test('with REPLACE overwrites a key of any type and clears its TTL', () => {
     const { harness, dump } = dumped('SET', 'key', 'value');

@@ -46,7 +46,7 @@ export const VERSION = 10;
 export const VERSION_FIELD_EXPIRY = 12;
 /** The first RDB version with stream entries that XNACK has released. */
 export const VERSION_RELEASED_ENTRIES = 14;
-/** The RDB version of Redis 8.8, the newest that is supported. */
+/** The RDB version of Redis 8.8, the newest that entries of formats 6 to 10 accept. It must not change. */
 export const VERSION_NEWEST = 14;
 /** The RDB version of Valkey 9. From this version on, kinds above 21 are specific to Valkey. */
 export const VERSION_VALKEY = 80;

@@ -1,7 +1,8 @@
 /**
  * Reads dumps from kvorum, Redis 2.6 to 8.8 and Valkey 9, except for kinds that no server has written since
- * Redis 2.6. The input is untrusted: invalid bytes cause a `FormatError` before much memory is allocated and
- * before an invalid value is built.
+ * Redis 2.6. Newer servers give each new encoding a new kind, so their dumps of known kinds are read too. The
+ * input is untrusted: invalid bytes cause a `FormatError` before much memory is allocated and before an
+ * invalid value is built.
  */
 import { LargeMap } from '../base/large-map.ts';
 import { FormatError } from '../base/bytes.ts';
@@ -30,12 +31,15 @@ export function isKnownVersion(version: number): boolean {
   return version <= VERSION_NEWEST || version === VERSION_VALKEY;
 }
 
-/** Whether the dump ends with a known version and a valid checksum. `format`: the format of the log entry. */
+/** Returns the first format of log entries that accepts dumps of an RDB version. */
+export function formatForVersion(version: number): number {
+  if (version <= VERSION_FIELD_EXPIRY) return 0;
+  return isKnownVersion(version) ? FORMAT_OF.newerCommands : FORMAT_OF.anyDumpVersion;
+}
+
+/** Whether the dump ends with an accepted version and a valid checksum. `format`: that of the log entry. */
 export function isIntact(dump: Buffer, format: number = FORMAT_MAX): boolean {
-  if (dump.length < FOOTER_BYTES) return false;
-  const version = versionOf(dump);
-  if (format < FORMAT_OF.newerCommands ? version > VERSION_FIELD_EXPIRY : !isKnownVersion(version))
-    return false;
+  if (dump.length < FOOTER_BYTES || format < formatForVersion(versionOf(dump))) return false;
   const checksum = dump.length - 8;
   return crc64(dump.subarray(0, checksum)).equals(dump.subarray(checksum));
 }
