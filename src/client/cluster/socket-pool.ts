@@ -1,4 +1,5 @@
 /** The connections to one node. Each carries one request at a time, and is kept for the next. */
+import { X509Certificate } from 'node:crypto';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
 
@@ -29,6 +30,12 @@ export interface PooledSocket {
   reusableUntil: number;
 }
 
+/** The check of some Node versions, such as 24.18.1, rejects every certificate for an IPv6 address. */
+function checkAddress(address: string, certificate: tls.PeerCertificate): Error | undefined {
+  const isListed = net.isIPv6(address) && new X509Certificate(certificate.raw).checkIP(address) !== undefined;
+  return isListed ? undefined : tls.checkServerIdentity(address, certificate);
+}
+
 export class SocketPool {
   /** Opens a connection that is not in the pool. */
   readonly connect: () => net.Socket;
@@ -42,9 +49,10 @@ export class SocketPool {
     const host = url.hostname.replace(/^\[|\]$/g, '');
     const port = Number(url.port || (isTls ? 443 : 80));
     const servername = tlsOptions?.servername ?? (net.isIP(host) === 0 ? host : undefined);
+    const identity = servername === undefined ? { checkServerIdentity: checkAddress } : { servername };
     this.#connectEvent = isTls ? 'secureConnect' : 'connect';
     this.connect = isTls
-      ? () => tls.connect({ ...tlsOptions, host, port, ...(servername !== undefined && { servername }) })
+      ? () => tls.connect({ ...tlsOptions, host, port, ...identity })
       : () => net.connect({ host, port });
   }
 
