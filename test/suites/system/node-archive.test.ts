@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { NODE_VERSION } from '../../../scripts/build/archive-node.ts';
 import { Reader, ROOT, sourcesOf } from '../../support/examples.ts';
 import { freePort } from '../../support/ports.ts';
 import { run } from '../../support/processes.ts';
@@ -27,9 +28,11 @@ test('the archive runs a node with an empty PATH, and lists everything that it c
     await expect.poll(async () => (await fetch(url + path)).status).toBe(200);
   expect((await reader.type(`${kvorum} status --url ${url}`)).out).toContain('leader');
 
+  const version = process.platform === 'linux' ? NODE_VERSION : process.versions.node;
+  expect((await reader.type('"with space/kvorum/libexec/node" --version')).out.trim()).toBe(`v${version}`);
   const read = (file: string): string =>
     readFileSync(join(reader.cwd, 'with space/kvorum/dist', file), 'utf8');
-  for (const id of [`node.js:${process.versions.node}`, 'npm/fastify@', 'npm/sonic-boom@', 'npm/re2js@'])
+  for (const id of [`node.js:${version}`, 'npm/fastify@', 'npm/sonic-boom@', 'npm/re2js@'])
     expect(read('sbom.cdx.json')).toContain(id);
   for (const holder of ['V8 project authors', 'Fastify team', 'PUC-Rio'])
     expect(read('THIRD-PARTY-LICENSES.txt').includes(holder), holder).toBe(true);
