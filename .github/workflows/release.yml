@@ -1,4 +1,4 @@
-# Builds the archive and the image of a tag, and keeps them as artifacts of the run. It publishes nothing.
+# Publishes the archives of a tag as a release. The images are kept only as artifacts of the run.
 name: Release
 
 on:
@@ -48,3 +48,26 @@ jobs:
           name: kvorum-linux-${{ matrix.arch }}
           path: release
           if-no-files-found: error
+
+  # A job of its own, so that no code of a dependency runs with the permission to write.
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: kvorum-linux-*
+          merge-multiple: true
+      - name: Publish the archives and their checksums
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum --check kvorum-*.tar.gz.sha256
+          files=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME
+          gh release create "$GITHUB_REF_NAME" kvorum-*.tar.gz kvorum-*.tar.gz.sha256 \
+            --verify-tag --title "kvorum ${GITHUB_REF_NAME#v}" \
+            --notes "See the [changelog]($files/CHANGELOG.md), and how to [install]($files/docs/guides/install.md#on-a-server) or [upgrade]($files/docs/operations/upgrading.md)."
