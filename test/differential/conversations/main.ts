@@ -67,8 +67,13 @@ const rules = INTENDED.filter(
     !(isRedis7 && matchesRedis7) && !values.forbid.some((text) => where.includes(text)),
 );
 
-// Redis notices timeouts of blocked clients `hz` times a second.
-await using redisProcess = await RedisServer.start(['--databases', '16', '--hz', '500'], null, values.server);
+// Redis notices timeouts of blocked clients `hz` times a second. The slow log takes every command, so that
+// its content does not depend on the machine's load.
+await using redisProcess = await RedisServer.start(
+  ['--databases', '16', '--hz', '500', '--slowlog-log-slower-than', '0'],
+  null,
+  values.server,
+);
 const redis = await Server.at('Redis', { path: redisProcess.path });
 let runs = 0;
 let frames = 0;

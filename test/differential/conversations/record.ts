@@ -11,6 +11,8 @@ import type { Allowances } from './intended.ts';
 
 /** A PING with this text follows each request, because only Redis knows how many replies a request has. */
 const MARKER = 'end-of-request';
+/** The second is that of a RESP2 subscriber. The slow log may quote the marker too. */
+const MARKER_REPLIES = new Set([`"${MARKER}"`, `*["pong" "${MARKER}"]`]);
 
 export interface Frame {
   readonly text: string;
@@ -55,8 +57,8 @@ class Recorder implements Disposable {
     this.#allowances = allowances;
     this.#connections = new Connections(target, (name, text) => {
       const replyTo = pushKind(text) === null ? (this.#pending.get(name) ?? null) : null;
-      if (!text.includes(MARKER)) this.#transcripts.get(name)!.push({ text, replyTo });
-      if (text.includes(MARKER) || text === CLOSED) this.#pending.delete(name);
+      if (!MARKER_REPLIES.has(text)) this.#transcripts.get(name)!.push({ text, replyTo });
+      if (MARKER_REPLIES.has(text) || text === CLOSED) this.#pending.delete(name);
     });
   }
 
