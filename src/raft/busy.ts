@@ -111,11 +111,11 @@ function isStallExpected(node: Node): boolean {
 }
 
 /**
- * Call before each step. A running node gets a tick in every heartbeat interval, so a longer gap is a pause,
+ * Call before a step. A running node gets a tick in every heartbeat interval, so a longer gap is a pause,
  * after which timers fire before the completion of a disk write is noticed.
  */
-export function detectPause(node: Node, now: number): void {
-  if (now - node.now >= node.options.electionMs / 2) node.resumedAt = now;
+export function wasPaused(node: Node, now: number): boolean {
+  return now - node.now >= node.options.electionMs / 2;
 }
 
 /** Whether the others are known to have finished too. */

@@ -34,7 +34,7 @@
  * only in `onMessage`.
  */
 import { applyCommitted, onLogReadForApply, onSlowEntry } from './applying.ts';
-import { BUSY_MS, detectPause, isInGracePeriod, onEntryExecuted, onStallExpected } from './busy.ts';
+import { BUSY_MS, isInGracePeriod, onEntryExecuted, onStallExpected, wasPaused } from './busy.ts';
 import {
   campaign,
   checkQuorum,
@@ -234,7 +234,7 @@ export function configurationOf(node: Node): Configuration {
  */
 export function step(node: Node, event: Event): Effect[] {
   node.effects = [];
-  detectPause(node, event.now);
+  if (wasPaused(node, event.now)) node.resumedAt = event.now;
   node.now = event.now;
   node.busyMessagesAt = event.now + BUSY_MS;
   const leaderBefore = node.leader;

@@ -15,7 +15,7 @@
  * what the core believed, and nothing more was promised.
  */
 import { FitCheck } from '../../memory/fit-check.ts';
-import { expectedStallMs, whileBusy } from '../../raft/busy.ts';
+import { expectedStallMs, wasPaused, whileBusy } from '../../raft/busy.ts';
 import { isDiskStuck } from '../../raft/election.ts';
 import { configurationOf, type Node, openNode, step } from '../../raft/node.ts';
 import { isStateObsolete } from '../../raft/snapshots.ts';
@@ -709,8 +709,7 @@ export class Driver implements Engine {
         // be slow.
         const event = next as Plain<Event> & { now: number };
         event.now = this.#options.clock.monotonic();
-        const pausedMs = event.now - this.#node.now;
-        if (pausedMs >= this.#node.options.electionMs / 2) this.leadership.paused(pausedMs, event.now);
+        if (wasPaused(this.#node, event.now)) this.leadership.paused(event.now - this.#node.now, event.now);
         this.leadership.wasTransferring = this.successor !== null;
         const effects = step(this.#node, event);
         this.#options.onStepped?.(this.#node, event, effects);
