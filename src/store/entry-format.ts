@@ -125,8 +125,6 @@ export const FORMAT_OF = {
   subscriberCounts: 11,
   /** An entry carries the data limit, at which scripts behave as they do at `maxmemory`. */
   dataLimits: 11,
-  /** `redis.acl_check_cmd` reports that KVORUM.LEASE KILL needs all databases. */
-  leaseKillPermissions: 11,
   /**
    * An eviction under a `volatile` policy spares the keys that have lost their TTL since they were chosen.
    */

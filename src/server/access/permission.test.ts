@@ -68,25 +68,9 @@ test.each([
   'KVORUM.TRANSFER CUTOVER BEGIN name',
   'KVORUM.TRANSFER ABANDON IMPORT',
   'KVORUM.TRANSFER CHANGES 0',
-  'KVORUM.LEASE KILL 7',
 ])('%s needs access to all databases', (line) => {
   expect(logged('+@all ~* db=0', line)).toContain('NOPERM No permissions to access database');
   expect(logged('+@all ~*', line)).toEqual([expect.stringContaining(line)]);
-});
-
-test('a user of one database can revoke its own leases', () => {
-  expect(logged('+@all ~* db=0', 'KVORUM.LEASE REVOKE 7')).toEqual(['KVORUM.LEASE REVOKE 7@ann']);
-});
-
-test('a script in an older entry still sees KVORUM.LEASE KILL as allowed for a user of one database', () => {
-  const script = "return tostring(redis.acl_check_cmd('KVORUM.LEASE', 'KILL', '7'))";
-  const replies = [FORMAT_OF.leaseKillPermissions - 1, FORMAT_MAX].map((format) => {
-    const harness = new Harness(format);
-    harness.run('ACL', 'SETUSER', 'ann', 'on', '+@all', 'db=0');
-    const command = onBehalf.writing;
-    return String(harness.write({ command, args: [command.name, 'ann', 'EVAL', script, '0'] }));
-  });
-  expect(replies).toEqual(['true', 'false']);
 });
 
 describe.each(['HTTL', 'HPTTL', 'HEXPIRETIME', 'HPEXPIRETIME'])('%s needs the read permission', (name) => {

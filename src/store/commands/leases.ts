@@ -244,8 +244,6 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|kill',
-    databases: 'all',
-    legacy: { before: FORMAT_OF.leaseKillPermissions, databases: () => false },
     onFullDisk: 'accepted',
     audit: 'locks',
     flags: ['write', 'admin', 'noscript'],
