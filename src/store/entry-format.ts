@@ -125,6 +125,8 @@ export const FORMAT_OF = {
   subscriberCounts: 11,
   /** An entry carries the data limit, at which scripts behave as they do at `maxmemory`. */
   dataLimits: 11,
+  /** Lua checks the range of `unpack`, and the stack space of calls with variable arguments. */
+  luaGuards: 11,
   /**
    * An eviction under a `volatile` policy spares the keys that have lost their TTL since they were chosen.
    */

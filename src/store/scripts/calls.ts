@@ -213,7 +213,7 @@ export class ScriptCalls implements ScriptHost {
     for (let at = 0; at < keys.length; at++) this.#slots.add(keys[at] ?? '');
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_OF.scriptLimits;
-    this.isGuarded = context.format >= FORMAT_OF.dataLimits;
+    this.isGuarded = context.format >= FORMAT_OF.luaGuards;
     this.hasServer = hasNewOptions(context);
     this.followsRedis8 = followsRedis8(context);
     this.#paysForWork = context.format >= FORMAT_OF.stepLimit;
