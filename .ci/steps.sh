@@ -45,11 +45,36 @@ finish() {
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
-# install_packages PACKAGE...: the Debian packages that both tiers need, and these.
-install_packages() {
+has_engine() { docker version --format '{{.Server.Version}}' >/dev/null 2>&1; }
+
+# A running Docker engine is used as it is. Otherwise one is installed that needs no container registry.
+engine=
+if ! has_engine; then
+  engine=$scratch/engine
+  export DOCKER_HOST=unix://$engine/docker.sock DOCKER_CONFIG=$engine/config
+  # Such an engine leaves the firewall alone, so a build reaches npm only on the host's network.
+  export BASE_IMAGE=local/node:24 BUILD_NETWORK=host
+  trap 'if has_engine; then as_root scripts/docker/engine.sh stop "$engine"; fi; as_root rm -rf "$scratch"' EXIT
+fi
+
+# install_tools PACKAGE...: the programs that both tiers need, and these Debian packages.
+install_tools() {
+  local browser=()
+  if [ -z "${CHROMIUM:-}" ]; then browser=(chromium); fi
   as_root apt-get update -qq &&
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-      git curl redis-server redis-tools netcat-openbsd "$@" >/dev/null
+      git curl redis-server redis-tools netcat-openbsd iptables strace "${browser[@]}" "$@" >/dev/null || return 1
+  if [ -n "$engine" ]; then as_root scripts/docker/engine.sh install "$engine"; fi
+}
+
+# test_containers ARGUMENT...: runs the suite "cluster" with these arguments of Vitest.
+test_containers() {
+  if [ -n "$engine" ]; then
+    as_root scripts/docker/engine.sh start "$engine" &&
+      as_root chmod a+rw "$engine/docker.sock" &&
+      scripts/docker/base-image.sh node_modules/node/bin/node "$BASE_IMAGE" || return 1
+  fi
+  npm test -- --project cluster "$@"
 }
 
 # with_npm_ci COMMAND...: runs the command while npm installs.

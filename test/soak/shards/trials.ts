@@ -1,7 +1,7 @@
 /**
  * Slots migrate back and forth between two shards of three nodes, and each migration suffers a fault at one
  * exact step. The leader is frozen at that step by `trap.ts` until the fault is in place. The nodes are
- * processes (`processes.ts`) or containers (`../../suites/cluster/shards.test.ts`).
+ * processes (`processes.ts`) or containers (`../../suites/cluster/shards.slow.test.ts`).
  */
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -5,7 +5,7 @@
  *
  * By default, each fault is injected at one step of the cutover. To inject every fault at every step:
  *
- *   KVORUM_TEST_TRIALS=all npm test -- --project cluster shards.test --bail 1
+ *   KVORUM_TEST_TRIALS=all npm test -- --project cluster shards.slow.test --bail 1
  */
 import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
