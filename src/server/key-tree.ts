@@ -76,10 +76,12 @@ export interface TreePart extends ScanPart {
   readonly rows: readonly (readonly TreeRow[])[];
 }
 
-/** The id of a row is its prefix or type. Keys that are in no folder count only for their type. */
+/** The id of a row is its prefix or type. Keys without a separator count only for their type. */
 export interface MemoryPart extends ScanPart {
   readonly prefixes: readonly Tally<null>[];
   readonly types: readonly Tally<null>[];
+  /** The other databases that have keys and that the user may scan. Releases before 0.8.0 omit it. */
+  readonly otherDatabases?: readonly number[];
 }
 
 export type KeyVersion = readonly [name: string, version: number];

@@ -9,16 +9,19 @@ export interface MemorySummary extends Pick<MemoryPart, 'prefixes' | 'types'> {
   readonly total: MemoryUse;
   /** The keys that the listed prefixes do not count. */
   readonly other: MemoryUse;
+  readonly otherDatabases: readonly number[];
 }
 
 export class MemorySums {
   readonly #prefixes = new Ranking<null>('bytes');
   readonly #types = new Ranking<null>('bytes');
+  readonly #otherDatabases = new Set<number>();
 
   add(parts: readonly MemoryPart[]): void {
-    for (const { prefixes, types } of parts) {
+    for (const { prefixes, types, otherDatabases = [] } of parts) {
       this.#prefixes.merge(prefixes);
       this.#types.merge(types);
+      for (const database of otherDatabases) this.#otherDatabases.add(database);
     }
   }
 
@@ -30,6 +33,7 @@ export class MemorySums {
       types,
       total,
       other: { count: total.count - listed.count, bytes: total.bytes - listed.bytes },
+      otherDatabases: [...this.#otherDatabases].sort((a, b) => a - b),
     };
   }
 }

@@ -21,12 +21,14 @@ export interface TrafficKey {
   readonly database: number;
 }
 
-/** All figures are per second. Bytes are those of the requests. */
+/** All figures are per second. Bytes are those of the requests, except in `replies`. */
 export interface Traffic {
   readonly total: number;
   readonly clients: readonly Tally<TrafficClient>[];
   readonly commands: readonly Tally<string>[];
   readonly keys: readonly Tally<TrafficKey>[];
+  /** The clients by the bytes of their replies and messages. Releases before 0.8.0 omit it. */
+  readonly replies?: readonly Tally<TrafficClient>[];
   /** The nodes and shards that have not reported. */
   readonly missing: readonly string[];
 }
@@ -35,8 +37,11 @@ export const NO_TRAFFIC: Traffic = { total: 0, clients: [], commands: [], keys: 
 
 /** Returns the sum of the samples, multiplied by `factor`. */
 export function sumOfTraffic(samples: readonly Traffic[], factor = 1): Traffic {
-  const sumOf = <Item>(rowsOf: (sample: Traffic) => readonly Tally<Item>[]): Tally<Item>[] => {
-    const ranking = new Ranking<Item>('count');
+  const sumOf = <Item>(
+    rowsOf: (sample: Traffic) => readonly Tally<Item>[],
+    by: 'count' | 'bytes' = 'count',
+  ): Tally<Item>[] => {
+    const ranking = new Ranking<Item>(by);
     ranking.merge(samples.flatMap(rowsOf), factor);
     return ranking.top(TRAFFIC_ROWS_MAX);
   };
@@ -45,6 +50,7 @@ export function sumOfTraffic(samples: readonly Traffic[], factor = 1): Traffic {
     clients: sumOf(({ clients }) => clients),
     commands: sumOf(({ commands }) => commands),
     keys: sumOf(({ keys }) => keys),
+    replies: sumOf(({ replies = [] }) => replies, 'bytes'),
     missing: [...new Set(samples.flatMap(({ missing }) => missing))],
   };
 }

@@ -9,7 +9,7 @@ import type { TopFlags, TrafficFlags } from './reports.ts';
 const SECONDS_MAX = 600;
 const SAMPLED = [
   ['keys', 'Show the keys that get the most commands.'],
-  ['clients', 'Show the clients that send the most commands.'],
+  ['clients', 'Show the clients that send the most commands, and those that are sent the most bytes.'],
   ['commands', 'Show the most frequent commands.'],
 ] as const;
 

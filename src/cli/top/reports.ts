@@ -5,7 +5,7 @@ import { jsonText } from '../../server/json-reply.ts';
 import { ALL_SEPARATORS, scanRanges } from '../../server/key-tree.ts';
 import { MemorySums, type MemoryUse } from '../../server/memory-summary.ts';
 import type { Tally } from '../../server/ranking.ts';
-import { sumOfTraffic, type Traffic, TRAFFIC_MS } from '../../server/traffic.ts';
+import { sumOfTraffic, type Traffic, type TrafficClient, TRAFFIC_MS } from '../../server/traffic.ts';
 import { columns } from '../columns.ts';
 import { requestApi } from '../shell/api-request.ts';
 import type { ClientFlags } from '../shell/flags.ts';
@@ -25,13 +25,16 @@ type TrafficView = 'keys' | 'clients' | 'commands';
 type Labels = Readonly<Record<string, JsonBytes | number>>;
 
 export async function showMemory(prefix: string, flags: TopFlags): Promise<void> {
-  const { prefixes, types, total, other } = (await scanMemory(prefix, flags)).summary(flags.count);
+  const { prefixes, types, total, other, otherDatabases } = (await scanMemory(prefix, flags)).summary(
+    flags.count,
+  );
   const figures = ({ count, bytes }: MemoryUse): object => ({ keys: count, bytes });
   const result = {
     ...figures(total),
     prefixes: prefixes.map((row) => ({ prefix: jsonText(row.id), ...figures(row) })),
     other: figures(other),
     types: types.map((row) => ({ type: row.id, ...figures(row) })),
+    otherDatabases,
   };
   const cells = ({ count, bytes }: MemoryUse): string[] => [
     percent(bytes, total.bytes),
@@ -46,15 +49,12 @@ export async function showMemory(prefix: string, flags: TopFlags): Promise<void>
     ['SHARE', 'MEMORY', 'KEYS', 'TYPE'],
     ...types.map((row) => [...cells(row), row.id]),
   ]);
-  print(
-    flags,
-    result,
-    total.count === 0
-      ? [
-          `no keys that this user may read${/[*?]/.test(prefix) ? '; the argument is a prefix, not a pattern' : ''}`,
-        ]
-      : lines,
-  );
+  const empty = `no keys that this user may read${/[*?]/.test(prefix) ? '; the argument is a prefix, not a pattern' : ''}`;
+  const others = `other databases with keys: ${otherDatabases.join(', ')}; select one with --db`;
+  print(flags, result, [
+    ...(total.count === 0 ? [empty] : lines),
+    ...(otherDatabases.length === 0 ? [] : ['', others]),
+  ]);
 }
 
 async function scanMemory(prefix: string, flags: TopFlags): Promise<MemorySums> {
@@ -86,21 +86,29 @@ export async function showTraffic(view: TrafficView, flags: TrafficFlags): Promi
     receivedBytesPerSecond: Math.round(bytes),
   }));
   const lines = columns([
-    [
-      'SHARE',
-      'COMMANDS/S',
-      'RECEIVED/S',
-      ...Object.keys(rows[0]?.item ?? {}).map((name) => name.toUpperCase()),
-    ],
+    ['SHARE', 'COMMANDS/S', 'RECEIVED/S', ...headingsOf(rows)],
     ...rows.map(({ item, count, bytes }) => [
       percent(count, total),
       count.toFixed(1),
       sizeOf(Math.round(bytes)),
-      ...Object.values(item).map((label) => (typeof label === 'number' ? `${label}` : shown(label))),
+      ...cellsOf(item),
     ]),
   ]);
-  const result = { commandsPerSecond: rounded(total), [view]: items, missing };
-  print(flags, result, rows.length === 0 ? [`no ${view} in the sample`] : lines);
+  const recipients = labelled(view === 'clients' ? (traffic.replies ?? []) : [], clientLabels).slice(
+    0,
+    flags.count,
+  );
+  const replies = recipients.map(({ item, bytes }) => ({ ...item, sentBytesPerSecond: Math.round(bytes) }));
+  const result = {
+    commandsPerSecond: rounded(total),
+    [view]: items,
+    ...(view === 'clients' && { replies }),
+    missing,
+  };
+  print(flags, result, [
+    ...(rows.length === 0 ? [`no ${view} in the sample`] : lines),
+    ...replyLines(recipients),
+  ]);
   if (missing.length > 0)
     note(`kvorum: no data from ${missing.join(', ')}: down, or running an older release`);
 }
@@ -110,15 +118,28 @@ function rowsOf(view: TrafficView, { keys, clients, commands }: Traffic): Tally<
     case 'keys':
       return labelled(keys, ({ database, key }) => ({ database, key: jsonText(key) }));
     case 'clients':
-      return labelled(clients, ({ protocol, host, user, name }) => ({
-        protocol,
-        host,
-        user: jsonText(user),
-        name: jsonText(name),
-      }));
+      return labelled(clients, clientLabels);
     case 'commands':
       return labelled(commands, (command) => ({ command }));
   }
+}
+
+function replyLines(rows: readonly Tally<Labels>[]): string[] {
+  if (rows.length === 0) return [];
+  const cells = rows.map(({ item, bytes }) => [sizeOf(Math.round(bytes)), ...cellsOf(item)]);
+  return ['', ...columns([['SENT/S', ...headingsOf(rows)], ...cells])];
+}
+
+function clientLabels({ protocol, host, user, name }: TrafficClient): Labels {
+  return { protocol, host, user: jsonText(user), name: jsonText(name) };
+}
+
+function headingsOf(rows: readonly Tally<Labels>[]): string[] {
+  return Object.keys(rows[0]?.item ?? {}).map((name) => name.toUpperCase());
+}
+
+function cellsOf(labels: Labels): string[] {
+  return Object.values(labels).map((label) => (typeof label === 'number' ? `${label}` : shown(label)));
 }
 
 function labelled<Item>(rows: readonly Tally<Item>[], labelsOf: (item: Item) => Labels): Tally<Labels>[] {

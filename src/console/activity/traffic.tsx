@@ -1,6 +1,6 @@
 /** The clients, commands and keys with the most requests, in the whole cluster. */
 import type { ComponentChildren, VNode } from 'preact';
-import type { Traffic } from '../../server/traffic.ts';
+import type { Traffic, TrafficClient } from '../../server/traffic.ts';
 import { view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { rate, size } from '../base/format.ts';
@@ -14,20 +14,12 @@ const ROWS_MAX = 20;
 export function TrafficPage(): VNode {
   return (
     <Sampled name="traffic">
-      {({ clients, commands, total }) => (
+      {({ clients, commands, total, replies = [] }) => (
         <>
           <Rates of="Client" rows={clients} total={total}>
-            {({ name, host, user, protocol }) => (
-              <>
-                <p class="data">
-                  <strong>{shown(name || host)}</strong>
-                </p>
-                <small class="data">
-                  {[name && host, `user ${shown(user)}`, protocol].filter(Boolean).join(' · ')}
-                </small>
-              </>
-            )}
+            {(client) => <Client {...client} />}
           </Rates>
+          {replies.length > 0 && <Replies rows={replies} />}
           <Rates of="Command" rows={commands} total={total}>
             {(command) => <code>{command}</code>}
           </Rates>
@@ -53,6 +45,37 @@ export function HotKeysPage(): VNode {
         </Rates>
       )}
     </Sampled>
+  );
+}
+
+function Client({ name, host, user, protocol }: TrafficClient): VNode {
+  return (
+    <>
+      <p class="data">
+        <strong>{shown(name || host)}</strong>
+      </p>
+      <small class="data">
+        {[name && host, `user ${shown(user)}`, protocol].filter(Boolean).join(' · ')}
+      </small>
+    </>
+  );
+}
+
+function Replies({ rows }: { rows: NonNullable<Traffic['replies']> }): VNode {
+  return (
+    <section class="card">
+      <h2>Largest downloads</h2>
+      <Table name="Largest downloads" class="labelled ranking" columns={['Client', 'Sent']}>
+        {rows.slice(0, ROWS_MAX).map(({ id, item, bytes }) => (
+          <tr key={id}>
+            <td>
+              <Client {...item} />
+            </td>
+            <td data-label="Sent">{size(bytes)}/s</td>
+          </tr>
+        ))}
+      </Table>
+    </section>
   );
 }
 

@@ -50,7 +50,7 @@ function MemoryScan({ prefix, buckets }: { prefix: string; buckets: number }): V
       setDone(share);
     }
   }, []);
-  const { prefixes, types, total, other } = sums.summary(PREFIXES_MAX);
+  const { prefixes, types, total, other, otherDatabases } = sums.summary(PREFIXES_MAX);
   const row = (name: ComponentChildren, use: MemoryUse): VNode => (
     <tr>
       <td>{name}</td>
@@ -68,6 +68,17 @@ function MemoryScan({ prefix, buckets }: { prefix: string; buckets: number }): V
         </p>
         {done < 1 && <progress aria-label="Scan" value={done} />}
       </div>
+      {otherDatabases.length > 0 && (
+        <p>
+          Other databases with keys:
+          {otherDatabases.map((database, at) => (
+            <>
+              {at === 0 ? ' ' : ', '}
+              <a href={linkTo('memory', { db: `${database}` })}>{database}</a>
+            </>
+          ))}
+        </p>
+      )}
       <Problem error={error} />
       {total.count > 0 && (
         <>

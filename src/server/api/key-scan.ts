@@ -35,6 +35,10 @@ const BUCKET_BYTES_MAX = 16 * 2 ** 20;
 /** What a name takes in a response, besides its text. */
 const NAME_OVERHEAD_BYTES = 16;
 
+/** These end the prefix of a name that is in no folder, such as `celery-task-meta-<id>`. */
+const WORD_SEPARATORS = '-_';
+
+const SCAN = callOf(['scan']).command;
 const [GET, DEL] = [callOf(['get']).command, callOf(['del']).command];
 
 interface ScanContext {
@@ -76,11 +80,17 @@ async function scanMemory(context: ScanContext, query: MemoryQuery): Promise<Mem
   const [prefixes, types] = [new Ranking<null>('bytes'), new Ranking<null>('bytes')];
   const part = await scan(context, query, (entry) => {
     const bytes = context.store.databases.at(context.database).bytesOf(entry);
-    const folder = subfolderOf(entry.key, query.prefix, query.separators);
+    const folder =
+      subfolderOf(entry.key, query.prefix, query.separators) ??
+      subfolderOf(entry.key, query.prefix, WORD_SEPARATORS);
     if (folder !== null) prefixes.add(folder, null, 1, bytes);
     types.add(entry.type, null, 1, bytes);
   });
-  return { ...part, prefixes: prefixes.top(), types: types.top() };
+  const otherDatabases = context.store.databases.all
+    .filter(({ visible }) => visible > 0)
+    .map(({ database }) => database)
+    .filter((database) => database !== context.database && permits({ ...context, database }, SCAN, '0'));
+  return { ...part, prefixes: prefixes.top(), types: types.top(), otherDatabases };
 }
 
 async function scanTree(context: ScanContext, query: TreeQuery): Promise<TreePart> {

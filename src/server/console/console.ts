@@ -13,7 +13,6 @@ import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { Turns } from '../http/turns.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
 import type { NodeActivity } from '../shards/admin/status-types.ts';
-import type { Shards } from '../shards/shards.ts';
 import { VERSION } from '../version.ts';
 import { clientReport } from './clients.ts';
 import { addFiles } from './files.ts';
@@ -77,7 +76,7 @@ export class WebConsole {
   /** Call after {@link addRoutes}, when the client port exists. */
   attach(running: Omit<Running, 'traffic'>): void {
     const history = new History(running.driver.activity, this.timeline, systemClock);
-    const traffic = new TrafficSampler(running.port.shards as Shards, this.#members as MemberReports);
+    const traffic = new TrafficSampler(running.port, this.#members as MemberReports);
     this.#running = { ...running, history, traffic };
     this.#stopSampling = systemClock.every(SAMPLE_MS, () => history.sample());
   }

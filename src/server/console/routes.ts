@@ -167,7 +167,7 @@ async function hotKeys(caller: Caller & Running): Promise<Views['hotkeys']> {
   const keys = sample.keys.filter(
     ({ item }) => user !== undefined && maySeeName(user.permissions, item.key, item.database),
   );
-  return { ...sample, clients: [], commands: [], keys };
+  return { total: sample.total, missing: sample.missing, clients: [], commands: [], keys };
 }
 
 async function memory(caller: Caller): Promise<Views['memory']> {

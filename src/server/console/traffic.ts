@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Activity } from '../activity/activity.ts';
 import { TrafficSample } from '../activity/traffic-sample.ts';
+import type { PortContext } from '../commands/context.ts';
 import { orNull } from '../shards/node.ts';
 import type { Shards } from '../shards/shards.ts';
 import { NO_TRAFFIC, sumOfTraffic, type Traffic, TRAFFIC_MS } from '../traffic.ts';
@@ -12,13 +13,16 @@ const SHARD_MS_MAX = 4 * TRAFFIC_MS;
 
 export class TrafficSampler {
   readonly #activity: Activity;
+  readonly #port: PortContext;
   readonly #shards: Shards;
   readonly #members: MemberReports;
   /** Concurrent requests share a sample. */
   #ofNode: Promise<Traffic> | null = null;
   #ofCluster: Promise<Traffic> | null = null;
 
-  constructor(shards: Shards, members: MemberReports) {
+  constructor(port: PortContext, members: MemberReports) {
+    const shards = port.shards as Shards;
+    this.#port = port;
     this.#activity = shards.node.engine.activity;
     this.#shards = shards;
     this.#members = members;
@@ -35,6 +39,7 @@ export class TrafficSampler {
 
   async #sampleNode(): Promise<Traffic> {
     const sample = (this.#activity.traffic = new TrafficSample());
+    for (const connection of this.#port.connections.values()) sample.countRepliesTo(connection, 'RESP');
     const start = performance.now();
     await sleep(TRAFFIC_MS);
     this.#activity.traffic = null;

@@ -93,7 +93,13 @@ export function show(
   args: readonly string[],
 ): void {
   const { monitors, traffic } = engine.activity;
-  traffic?.add(command, args, database, { remoteAddress: addressOf(request), userName: user.name }, 'HTTP');
+  traffic?.add(
+    command,
+    args,
+    database,
+    { remoteAddress: addressOf(request), userName: user.name, socket: request.socket },
+    'HTTP',
+  );
   if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now(), database);
 }
 

@@ -21,7 +21,7 @@ test("a large prefix, and a proxy's hot key and noisy client, come first and sta
   const [leader, proxy] = [await cluster.leader(), await cluster.follower()];
   const [quiet, noisy] = [await connectTo(leader), await connectTo(proxy)];
   await quiet.send([
-    ...lines('CLIENT SETNAME shop', 'RPUSH jobs/mail 1', 'SET plain 1'),
+    ...lines('CLIENT SETNAME shop', 'RPUSH jobs/mail 1', 'SET plain 1', 'COPY plain plain DB 3'),
     ...Array.from({ length: 2000 }, (_, at) => ['SET', `user:${at}`, 'x']),
     ...Array.from({ length: 100 }, (_, at) => ['HSET', `<i>cache:page:${at}`, 'html', 'x'.repeat(10_000)]),
   ]);
@@ -36,6 +36,7 @@ test("a large prefix, and a proxy's hot key and noisy client, come first and sta
   await waitForText(page, 'in 2,102 keys');
   await expectFirst(page, 'By prefix', /^<i>cache: 100 /);
   await expectFirst(page, 'By type', /^Hash 100 /i);
+  await waitForText(page, 'Other databases with keys: 3');
   await inspect(page, 'memory');
   await go(page, '<i>cache:');
   await expectFirst(page, 'By prefix', /^<i>cache:page: 100 .* 100.0 %$/);
@@ -47,6 +48,7 @@ test("a large prefix, and a proxy's hot key and noisy client, come first and sta
   await go(page, 'Traffic');
   await expectFirst(page, 'By client', /^<b>crawler<\/b> 127.0.0.1 /);
   await expectFirst(page, 'By command', /^GET /);
+  await expectFirst(page, 'Largest downloads', /127.0.0.1 .*B\/s$/);
   await waitForText(page, 'user default · HTTP');
   await inspect(page, 'traffic');
 

@@ -154,6 +154,50 @@ describe('kvorum top', () => {
     });
   });
 
+  test('memory groups names with hyphens, and lists the other databases that the user may scan', async () => {
+    const client = await connectTo(nodes.leader);
+    await client.send(
+      lines(
+        'SELECT 2',
+        'SET celery-task-meta-1 1',
+        'SET celery-task-meta-2 1',
+        'SET my-app:1 1',
+        'SELECT 3',
+        'SET {a} 1',
+        'ACL SETUSER joe on >secret ~* +@all db=2,4',
+      ),
+    );
+    expect(await json('memory', '--db', '2')).toMatchObject({
+      prefixes: [{ prefix: 'celery-', keys: 2 }, { prefix: 'my-app:' }],
+      otherDatabases: expect.arrayContaining([3]),
+    });
+    expect(await top('memory', '--db', '4', '--user', 'joe', '--password', 'secret')).toContain(
+      'other databases with keys: 2;',
+    );
+  });
+
+  test('clients are also ranked by the bytes that they download', async () => {
+    const [busy, reader, subscriber] = [
+      await connectTo(nodes.leader),
+      await connectTo(nodes.follower),
+      await connectTo(nodes.leader),
+    ];
+    await reader.send([
+      ['CLIENT', 'SETNAME', 'reader'],
+      ['SET', 'video', 'x'.repeat(200_000)],
+      ['SET', 'photo', 'x'.repeat(20_000)],
+    ]);
+    await subscriber.send(lines('CLIENT SETNAME subscriber', 'SUBSCRIBE news'));
+    repeatDuringTest(async () => {
+      await busy.send([...lines('PING', 'PING'), ['PUBLISH', 'news', 'x'.repeat(1000)]]);
+      await reader.call('GET', 'video');
+      await (await fetch(`${urlOf(nodes.follower)}/v1/kv/photo`)).text();
+    });
+    expect(await json('clients', '--count', '3')).toMatchObject({
+      replies: [{ name: 'reader' }, { protocol: 'HTTP' }, { name: 'subscriber' }],
+    });
+  });
+
   test("keys and clients include another shard's proxy and HTTP, and name a node that is down", async () => {
     const client = await connectTo(nodes.follower);
     await client.call('CLIENT', 'SETNAME', 'noisy');
