@@ -5,7 +5,7 @@ import { type Examined, judgeClock, judgeCluster, summaryOf } from './doctor.ts'
 
 const GIB = 2 ** 30;
 
-function troubles(findings: readonly Finding[]): string[] {
+function problems(findings: readonly Finding[]): string[] {
   return findings.filter(({ level }) => level !== 'ok').map(({ message }) => message);
 }
 
@@ -29,14 +29,14 @@ test.each([
   ],
   [{ memory: GIB / 2 }, ['the smallest node limits the data of all: a 1.0 GiB, b 1.0 GiB, c 512.0 MiB']],
 ])('reports the expected problems when one of three members has %j', (third, expected) => {
-  expect(troubles(judgeCluster([member('a'), member('b'), member('c', third)]))).toEqual(expected);
+  expect(problems(judgeCluster([member('a'), member('b'), member('c', third)]))).toEqual(expected);
 });
 
 test('voters may share a machine only if all of them run with --development', () => {
   const together = (...modes: boolean[]): Examined[] =>
     modes.map((development, at) => member(`n${at}`, { machine: 'a', memory: GIB / 4, development }));
-  expect(troubles(judgeCluster(together(true, true, true)))).toEqual([]);
-  expect(troubles(judgeCluster(together(true, true, false)))).toHaveLength(1);
+  expect(problems(judgeCluster(together(true, true, true)))).toEqual([]);
+  expect(problems(judgeCluster(together(true, true, false)))).toHaveLength(1);
 });
 
 test.each<[Partial<Disk>, string[]]>([
@@ -47,7 +47,7 @@ test.each<[Partial<Disk>, string[]]>([
   [{ kind: 'memory' }, ['the data directory is in memory (tmpfs), so a reboot loses it']],
 ])('reports the expected problems for a disk with %j that must hold 1 GiB of data', (disk, expected) => {
   expect(
-    troubles(judgeDisk({ syncsMs: [1, 2, 50], freeBytes: 3 * GIB, kind: 'local', ...disk }, 100, GIB)),
+    problems(judgeDisk({ syncsMs: [1, 2, 50], freeBytes: 3 * GIB, kind: 'local', ...disk }, 100, GIB)),
   ).toEqual(expected);
 });
 

@@ -35,7 +35,7 @@ export interface Runner<M extends Mode> {
 }
 
 /** The key of a collection, and the codecs for its values and for the fields of a hash. */
-interface Place<V, In = never, F = unknown> {
+interface CollectionTarget<V, In = never, F = unknown> {
   readonly key: string;
   readonly values: Codec<V, In>;
   readonly fields: Codec<F, Bytes>;
@@ -47,7 +47,7 @@ export function placeOf(
   { prefix, codec }: Scope<unknown, unknown>,
   key: Bytes,
   options?: AsBuffers,
-): Place<unknown, unknown> {
+): CollectionTarget<unknown, unknown> {
   const buffers = options !== undefined && checked(call, options, ['buffers']).buffers;
   return { key: prefix + toArgument(key), values: buffers ? BYTES : codec, fields: buffers ? BYTES : TEXT };
 }
@@ -56,34 +56,34 @@ export function placeOf(
  * A function, so that an invalid argument can reject a promise. Null: nothing runs, and the reply is null.
  */
 type Command = () => readonly string[] | null;
-type Convert<V, F, T> = (reply: Value, place: Place<V, never, F>) => T;
+type Convert<V, F, T> = (reply: Value, target: CollectionTarget<V, never, F>) => T;
 
 abstract class Collection<M extends Mode, V, In, F = unknown> {
   readonly #runner: Runner<M>;
-  readonly #place: Place<V, In, F>;
+  readonly #target: CollectionTarget<V, In, F>;
 
   static {
     showAs(this.prototype, ({ key }) => ({ key: toText(key) }));
   }
 
-  constructor(runner: Runner<M>, place: Place<V, In, F>) {
+  constructor(runner: Runner<M>, target: CollectionTarget<V, In, F>) {
     this.#runner = runner;
-    this.#place = place;
+    this.#target = target;
   }
 
   protected get key(): string {
-    return this.#place.key;
+    return this.#target.key;
   }
 
   protected run<T>(command: Command, convert: Convert<V, F, T>): Read<M, T> {
     if (this.#runner.mode === 'async') return this.#runAsync(command, convert) as Read<M, T>;
     const args = command();
-    return convert(args && (this.#runner.run(args) as Value), this.#place) as Read<M, T>;
+    return convert(args && (this.#runner.run(args) as Value), this.#target) as Read<M, T>;
   }
 
   async #runAsync<T>(command: Command, convert: Convert<V, F, T>): Promise<T> {
     const args = command();
-    return convert(args && (await this.#runner.run(args)), this.#place);
+    return convert(args && (await this.#runner.run(args)), this.#target);
   }
 
   protected write<T>(command: Command, convert: Convert<V, F, T>): Promise<T> {
@@ -91,12 +91,12 @@ abstract class Collection<M extends Mode, V, In, F = unknown> {
   }
 
   protected encode(value: In): string {
-    return this.#place.values.element(value);
+    return this.#target.values.element(value);
   }
 
   /** Encodes a value that the store looks up by its bytes, which requires a deterministic encoding. */
   protected member(value: In): string {
-    const { name, varies } = this.#place.values;
+    const { name, varies } = this.#target.values;
     if (varies)
       throw invalidArgument('encoding', name, 'one that gives equal values the same bytes, such as json');
     return this.encode(value);
@@ -346,19 +346,19 @@ function exactly(call: string, given: IArguments, expected: number, args: string
   return args;
 }
 
-function one<V>(reply: Value, { key, values }: Place<V>): V | undefined {
+function one<V>(reply: Value, { key, values }: CollectionTarget<V>): V | undefined {
   return reply === null ? undefined : values.decode(text(reply), key);
 }
 
-function all<V>(reply: Value, { key, values }: Place<V>): V[] {
+function all<V>(reply: Value, { key, values }: CollectionTarget<V>): V[] {
   return items(reply ?? []).map((each) => values.decode(text(each), key));
 }
 
-function fieldNames<F>(reply: Value, { key, fields }: Place<unknown, never, F>): F[] {
+function fieldNames<F>(reply: Value, { key, fields }: CollectionTarget<unknown, never, F>): F[] {
   return items(reply).map((each) => fields.decode(text(each), key));
 }
 
-function entries<V, F>(reply: Value, { key, values, fields }: Place<V, never, F>): [F, V][] {
+function entries<V, F>(reply: Value, { key, values, fields }: CollectionTarget<V, never, F>): [F, V][] {
   if (!(reply instanceof Map)) throw unexpected(reply);
   return Array.from(reply, ([field, value]: [Value, Value]) => [
     fields.decode(text(field), key),
@@ -366,11 +366,11 @@ function entries<V, F>(reply: Value, { key, values, fields }: Place<V, never, F>
   ]);
 }
 
-function record<V>(reply: Value, place: Place<V>): Record<string, V> {
-  return Object.fromEntries(entries(reply, place).map(([field, value]) => [String(field), value]));
+function record<V>(reply: Value, target: CollectionTarget<V>): Record<string, V> {
+  return Object.fromEntries(entries(reply, target).map(([field, value]) => [String(field), value]));
 }
 
-function scored<V>(reply: Value, { key, values }: Place<V>): Scored<V>[] {
+function scored<V>(reply: Value, { key, values }: CollectionTarget<V>): Scored<V>[] {
   return items(reply ?? []).map((each) => {
     const [member = null, score = null] = items(each);
     return { member: values.decode(text(member), key), score: count(score) };

@@ -8,7 +8,7 @@ import { Timeline } from './activity/timeline.tsx';
 import { HotKeysPage, TrafficPage } from './activity/traffic.tsx';
 import { hasCredentials, selected, signOut } from './base/api.ts';
 import { shown } from './base/bytes.ts';
-import { linkTo, navigate, type Params, usePlace } from './base/place.ts';
+import { linkTo, navigate, type Params, useRoute } from './base/route.ts';
 import { Live } from './base/use-load.ts';
 import { OverviewPage } from './cluster/overview.tsx';
 import { ShardsPage } from './cluster/shards.tsx';
@@ -121,7 +121,7 @@ export function Brand(): VNode {
 }
 
 export function Shell({ session, switchUser }: { session: Session; switchUser: () => void }): VNode {
-  const { name, params } = usePlace();
+  const { name, params } = useRoute();
   const confirm = useContext(Confirm);
   const [live, setLive] = useState(true);
   const heading = useRef<HTMLHeadingElement>(null);

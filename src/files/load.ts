@@ -354,7 +354,7 @@ class Pass {
     const { offset } = read;
     const { leaveOut } = reading;
     if (read.args[0] === 'RESTORE-ASKING') reading.warn?.(RESHARDED, offset);
-    const placed = this.databases.place({ ...read, args: inUsualForm(read.args, this.appendOnly) });
+    const placed = this.databases.route({ ...read, args: inUsualForm(read.args, this.appendOnly) });
     if (placed === null) return;
     if (typeof placed === 'string') return leaveOut(`${described(read.args)}, which ${placed}`, offset);
     const warning = this.appendOnly && reading.check ? this.#deletedPending.warningFor(read.args) : null;

@@ -299,7 +299,7 @@ class Server {
     this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
     this.#heap.observe(() => store.databases.memoryUse(api.keyIndexBytes));
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
-    if (this.#config.place === undefined) checkMembers(this.#config, recovered, this.#logger);
+    if (this.#config.peerName === undefined) checkMembers(this.#config, recovered, this.#logger);
     const driver = this.#newDriver(transport, wal, recovered, {
       store,
       bootstraps: notes.beginsAt === FORMAT_MAX,
@@ -479,9 +479,9 @@ class Server {
         open: (index, checksum, offset) =>
           this.#driver?.snapshotter.pieces({ index, checksum }, offset) ?? null,
       },
-      condition: () => driver().condition(this.#retention?.report),
-      onCondition: (from, condition) => {
-        const report = driver().onCondition(from, condition);
+      encodedReport: () => driver().encodedReport(this.#retention?.report),
+      onHealthReport: (from, bytes) => {
+        const report = driver().onHealthReport(from, bytes);
         if (report !== undefined) this.#retention?.onReport(report);
       },
       onMessage: (from, message) => driver().onMessage(from, message),
@@ -522,8 +522,8 @@ class Server {
   }
 
   async #listenToHttp(transport: Transport, incarnation: string): Promise<Api> {
-    const { id, host, httpPort, maxRequestBytes, clusterSecret, place } = this.#config;
-    const node = { id, place, incarnation, stage: () => this.#bootstrapStage() };
+    const { id, host, httpPort, maxRequestBytes, clusterSecret, peerName } = this.#config;
+    const node = { id, peerName, incarnation, stage: () => this.#bootstrapStage() };
     const secretGuard = clusterSecret === null ? null : this.#guard;
     const waiting = (): string => waitingFor(this.#stage);
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);

@@ -101,12 +101,12 @@ export function encodeFrame(from: NodeId, to: NodeId, message: Message): readonl
 }
 
 /**
- * Encodes a keep-alive frame, with the sender's health report if `condition` is not empty. The body may be
+ * Encodes a keep-alive frame, with the sender's health report if `report` is not empty. The body may be
  * extended, because releases skip trailing bytes that they do not know.
  */
-export function encodeLinkHeartbeat(from: NodeId, to: NodeId, condition: Uint8Array = NO_PAYLOAD): Buffer {
-  const writer = new Writer(SMALL_FRAME_BYTES + condition.length, TYPE.linkHeartbeat, asTerm(0), from, to);
-  if (condition.length > 0) writer.bytes(condition);
+export function encodeLinkHeartbeat(from: NodeId, to: NodeId, report: Uint8Array = NO_PAYLOAD): Buffer {
+  const writer = new Writer(SMALL_FRAME_BYTES + report.length, TYPE.linkHeartbeat, asTerm(0), from, to);
+  if (report.length > 0) writer.bytes(report);
   return Buffer.concat(writer.finish());
 }
 
@@ -323,7 +323,7 @@ function invalidNumber(value: number): InvariantError {
 /** Receives every message of a stream, in order. */
 export type FrameHandler = (from: NodeId, to: NodeId, message: Message) => void;
 /** Receives the senders' health reports from link heartbeats. The bytes are only valid during the call. */
-export type ConditionHandler = (from: NodeId, to: NodeId, condition: Uint8Array) => void;
+export type HealthReportHandler = (from: NodeId, to: NodeId, report: Uint8Array) => void;
 
 /**
  * Splits a stream into frames, regardless of its chunk boundaries. Holds at most one unfinished frame.
@@ -333,7 +333,7 @@ export type ConditionHandler = (from: NodeId, to: NodeId, condition: Uint8Array)
  */
 export class FrameDecoder {
   readonly #handler: FrameHandler;
-  readonly #onCondition: ConditionHandler;
+  readonly #onHealthReport: HealthReportHandler;
   /** A frame whose prefix is known and whose end hasn't arrived, in a buffer of its final size. */
   #unfinished: Buffer | null = null;
   #filled = 0;
@@ -344,9 +344,9 @@ export class FrameDecoder {
   #to: NodeId | null = null;
   #stopped = false;
 
-  constructor(handler: FrameHandler, onCondition: ConditionHandler = () => {}) {
+  constructor(handler: FrameHandler, onHealthReport: HealthReportHandler = () => {}) {
     this.#handler = handler;
-    this.#onCondition = onCondition;
+    this.#onHealthReport = onHealthReport;
   }
 
   /** Delivers no more messages, not even from the chunk being pushed. */
@@ -412,7 +412,7 @@ export class FrameDecoder {
     const from = (this.#from = reader.id(this.#from));
     const to = (this.#to = reader.id(this.#to));
     if (type === TYPE.linkHeartbeat) {
-      if (reader.left > 0) this.#onCondition(from, to, reader.bytes());
+      if (reader.left > 0) this.#onHealthReport(from, to, reader.bytes());
       return;
     }
     const message = readMessage(reader, type, term);

@@ -47,9 +47,9 @@ export interface PeerHooks {
   readonly electionBeats?: number;
   readonly logger: Logger;
   /** Returns this node's health report, which link heartbeats carry to the peers. */
-  readonly condition: () => Uint8Array;
+  readonly encodedReport: () => Uint8Array;
   /** Called when a peer's health report arrives. */
-  readonly onCondition: (from: NodeId, condition: Uint8Array) => void;
+  readonly onHealthReport: (from: NodeId, report: Uint8Array) => void;
   /**
    * Called when a message arrives, never from inside a method of the transport. An exception from it
    * terminates the process.
@@ -186,13 +186,13 @@ export class Peer {
     this.#openedFrom = url;
     this.#outgoing[lane]?.close();
     if (!this.#incoming[lane].open) names.forget(URL.parse(this.url)?.hostname ?? '');
-    const { self, identity, condition } = this.#options;
+    const { self, identity, encodedReport } = this.#options;
     const carriesHealth = lane === 'control';
     const stream = new OutgoingStream({
       response,
       headers: identity.responseHeaders(),
       queueBytesMax: QUEUE_BYTES_MAX[lane],
-      linkHeartbeat: () => encodeLinkHeartbeat(self.id, this.id, carriesHealth ? condition() : undefined),
+      linkHeartbeat: () => encodeLinkHeartbeat(self.id, this.id, carriesHealth ? encodedReport() : undefined),
       carriesHealth,
       onClose: () => {
         if (this.#outgoing[lane] !== stream) return;
@@ -256,7 +256,7 @@ export class Peer {
   }
 
   #newIncoming(lane: Lane): IncomingStream {
-    const { self, urls, identity, silenceMsMax, onMessage, onCondition } = this.#options;
+    const { self, urls, identity, silenceMsMax, onMessage, onHealthReport } = this.#options;
     const checkEnds = (from: NodeId, to: NodeId): void => {
       if (from === this.id && to === self.id) return;
       throw new FrameError(`unexpected frame from ${from} to ${to} on the stream from ${this.id}`);
@@ -279,10 +279,10 @@ export class Peer {
         checkEnds(from, to);
         onMessage(from, message);
       },
-      onCondition: (from, to, condition) => {
+      onHealthReport: (from, to, report) => {
         if (this.#closed) return;
         checkEnds(from, to);
-        onCondition(from, condition);
+        onHealthReport(from, report);
       },
       onFailure: (failure) => this.#onFailure(lane, failure),
     });

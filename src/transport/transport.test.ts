@@ -711,14 +711,14 @@ test('an exception in the message callback terminates the process, not just the 
 });
 
 test('link heartbeats carry health reports, even on a busy stream', async () => {
-  const [a, b] = (await cluster(['n1', 'n2'], { condition: 'fine', heartbeatMs: 50 })) as [
+  const [a, b] = (await cluster(['n1', 'n2'], { healthReport: 'fine', heartbeatMs: 50 })) as [
     TestNode,
     TestNode,
   ];
-  await watch.until(() => b.conditions.get(a.id) === 'fine' && a.conditions.get(b.id) === 'fine');
-  b.conditions.clear();
+  await watch.until(() => b.healthReports.get(a.id) === 'fine' && a.healthReports.get(b.id) === 'fine');
+  b.healthReports.clear();
   b.onMessage = () => a.transport.send(b.id, heartbeat(1));
   a.transport.send(b.id, heartbeat(1));
-  await watch.until(() => b.conditions.get(a.id) === 'fine');
+  await watch.until(() => b.healthReports.get(a.id) === 'fine');
   b.onMessage = () => undefined;
 });

@@ -80,7 +80,7 @@ export function areEquivalent(
   const [one, other] = [decode(expected), decode(actual)];
   switch (comparison) {
     case 'unordered':
-      return canonical(one) === canonical(other);
+      return unorderedText(one) === unorderedText(other);
     case 'kind':
       return shape(one) === shape(other);
     case 'time':
@@ -97,10 +97,10 @@ export function areEquivalent(
 const TOLERANCE_MS = 30_000;
 
 /** Returns a canonical string, which is identical for replies that differ only in their order. */
-export function canonical(value: Value): string {
+export function unorderedText(value: Value): string {
   if (value.type === '_') return '_';
   if ('text' in value) return JSON.stringify([value.type, value.text]);
-  const texts = value.items.map(canonical);
+  const texts = value.items.map(unorderedText);
   if (value.type !== '%') return `${value.type}[${texts.sort().join()}]`;
   const pairs = texts.flatMap((text, at) => (at % 2 === 0 ? [`${text}:${texts[at + 1] ?? ''}`] : []));
   return `%[${pairs.sort().join()}]`;

@@ -114,7 +114,7 @@ function checkNode(folder: Folder, shared: ConfigFile, name: string): void {
   const [replicated] = [...(own?.settings.values() ?? []), ...(own?.users.values() ?? [])];
   if (replicated !== undefined)
     throw new CommandError(
-      `${replicated.place}: this line applies to the whole cluster; move it to kvorum.conf`,
+      `${replicated.location}: this line applies to the whole cluster; move it to kvorum.conf`,
     );
   const addresses = readConfigFile(folder.pathOf(`${name}/node.conf`));
   const values = new Map([...addresses.values, ...shared.values, ...(own?.values ?? [])]);

@@ -17,12 +17,12 @@ export interface DevNodeAddress {
 }
 
 export class DevNode {
-  readonly place: DevNodeAddress;
+  readonly address: DevNodeAddress;
   readonly #flags: readonly string[];
   #child: ChildProcess | null = null;
 
-  constructor(place: DevNodeAddress, flags: readonly string[]) {
-    this.place = place;
+  constructor(address: DevNodeAddress, flags: readonly string[]) {
+    this.address = address;
     this.#flags = flags;
   }
 
@@ -45,7 +45,7 @@ export class DevNode {
     });
     this.#child = child;
     for (const input of [child.stdout, child.stderr])
-      createInterface({ input }).on('line', (line) => log({ node: this.place.id, ...recordOf(line) }));
+      createInterface({ input }).on('line', (line) => log({ node: this.address.id, ...recordOf(line) }));
     const [code, signal] = (await once(child, 'close')) as [number, NodeJS.Signals | null];
     this.#child = null;
     return signal ?? code;

@@ -46,19 +46,25 @@ export async function dev(flags: DevFlags, settings: readonly string[]): Promise
       `${taken} can't be the same for all nodes; kvorum dev derives it from --port and --data-dir before the --`,
     );
   readFlag('--data-dir', flags.dataDir, readPath);
-  const places = placesOf(flags);
-  for (const { port } of places) for (const each of [port, port + HTTP_PORT_OFFSET]) await checkFree(each);
-  await claim(flags, places);
-  const share = Math.max(MEMORY_BYTES_MIN, Math.floor(machineMemoryShare() / places.length));
+  const addresses = placesOf(flags);
+  for (const { port } of addresses) for (const each of [port, port + HTTP_PORT_OFFSET]) await checkFree(each);
+  await claim(flags, addresses);
+  const share = Math.max(MEMORY_BYTES_MIN, Math.floor(machineMemoryShare() / addresses.length));
   const shared = [
     ...(heapFlagGiven() === undefined ? [`--memory=${share}`] : []),
     ...settings,
     '--log-format=json',
   ];
-  const nodes = places.map((place) => {
-    const own = [`--id=${place.id}`, `--port=${place.port}`, `--data-dir=${join(flags.dataDir, place.id)}`];
-    const peers = places.filter(({ shard }) => shard === place.shard).map(({ id, url }) => `${id}=${url}`);
-    return new DevNode(place, [...shared, `--peers=${peers.join()}`, ...own]);
+  const nodes = addresses.map((address) => {
+    const own = [
+      `--id=${address.id}`,
+      `--port=${address.port}`,
+      `--data-dir=${join(flags.dataDir, address.id)}`,
+    ];
+    const peers = addresses
+      .filter(({ shard }) => shard === address.shard)
+      .map(({ id, url }) => `${id}=${url}`);
+    return new DevNode(address, [...shared, `--peers=${peers.join()}`, ...own]);
   });
   await new DevCluster(nodes, flags.dataDir, settings).run();
 }
@@ -79,7 +85,7 @@ class DevCluster {
   async run(): Promise<void> {
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => this.#stop());
     process.stdout.on('error', () => this.#stop());
-    say(`Starting ${this.#nodes.map(({ place }) => place.id).join(', ')} …`);
+    say(`Starting ${this.#nodes.map(({ address }) => address.id).join(', ')} …`);
     await Promise.all([...this.#nodes.map((node) => this.#keepRunning(node)), this.#announceWhenReady()]);
     say(`Stopped. The data stays in ${this.#directory}.`);
   }
@@ -96,7 +102,7 @@ class DevCluster {
   }
 
   async #keepRunning(node: DevNode): Promise<void> {
-    const { id } = node.place;
+    const { id } = node.address;
     do {
       const running = node.run((record) => this.#log.add(record));
       this.#report(INFO, `${id} starts as process ${node.pid}`);
@@ -113,16 +119,19 @@ class DevCluster {
   }
 
   async #announceWhenReady(): Promise<void> {
-    const shards = shardsAmong(this.#nodes.map(({ place }) => place));
+    const shards = shardsAmong(this.#nodes.map(({ address }) => address));
     let rejectedSince: number | null = null;
     while (await this.#wait(READY_EVERY_MS)) {
-      const responses = await Promise.all(this.#nodes.map(({ place }) => probeNode(place.url, '/readyz')));
+      const responses = await Promise.all(
+        this.#nodes.map(({ address }) => probeNode(address.url, '/readyz')),
+      );
       const states = responses.map(
         (response) => (response?.body ?? {}) as { status?: string; role?: string },
       );
       const leaders = shards.flatMap(
         (name) =>
-          this.#nodes.find(({ place }, at) => place.shard === name && states[at]?.role === 'leader') ?? [],
+          this.#nodes.find(({ address }, at) => address.shard === name && states[at]?.role === 'leader') ??
+          [],
       );
       const [leader] = leaders;
       const ready = responses.every(
@@ -149,14 +158,14 @@ class DevCluster {
   async #join(leaders: readonly DevNode[]): Promise<boolean | CommandError> {
     const file = join(this.#directory, JOINED_FILE);
     if (leaders.length === 1 || existsSync(file)) return true;
-    const places = leaders.map(({ place }) => place);
+    const addresses = leaders.map(({ address }) => address);
     try {
-      if (!(await joinShards(places, this.#settings))) return false;
+      if (!(await joinShards(addresses, this.#settings))) return false;
     } catch (error) {
       if (error instanceof CommandError) return error;
       throw error;
     }
-    await writeFile(file, `${shardsAmong(places).join()}\n`);
+    await writeFile(file, `${shardsAmong(addresses).join()}\n`);
     return true;
   }
 
@@ -165,8 +174,8 @@ class DevCluster {
   }
 }
 
-function shardsAmong(places: readonly DevNodeAddress[]): string[] {
-  return [...new Set(places.map(({ shard }) => shard))];
+function shardsAmong(addresses: readonly DevNodeAddress[]): string[] {
+  return [...new Set(addresses.map(({ shard }) => shard))];
 }
 
 /** Returns the welcome text. `leader`: the leader of the first shard. */
@@ -177,16 +186,16 @@ function greeting(
   settings: readonly string[],
 ): string {
   const ofShards = <Item>(item: Item): Item[] => (leaders.length > 1 ? [item] : []);
-  const { port, url } = (nodes.find((node) => node !== leader) ?? leader).place;
+  const { port, url } = (nodes.find((node) => node !== leader) ?? leader).address;
   const { npm_package_name: project, npm_command: npm } = process.env;
   const kvorum = project === 'kvorum' ? 'npm run -s kvorum --' : npm === undefined ? 'kvorum' : 'npx kvorum';
   const table = columns([
     ['NODE', ...ofShards('SHARD'), 'CLIENTS', 'HTTP', 'PROCESS'],
-    ...nodes.map(({ place, pid }) => [
-      place.id,
-      ...ofShards(place.shard),
-      `${HOST}:${place.port}`,
-      place.url,
+    ...nodes.map(({ address, pid }) => [
+      address.id,
+      ...ofShards(address.shard),
+      `${HOST}:${address.port}`,
+      address.url,
       `${pid}`,
     ]),
   ]);
@@ -199,7 +208,7 @@ function greeting(
   ]);
   const block = (lines: readonly string[]): string => lines.map((line) => `  ${line}\n`).join('');
   return [
-    `The cluster is ready, and ${leaders.map(({ place }) => [place.id, 'leads', ...ofShards(place.shard)].join(' ')).join(', ')}.\n`,
+    `The cluster is ready, and ${leaders.map(({ address }) => [address.id, 'leads', ...ofShards(address.shard)].join(' ')).join(', ')}.\n`,
     block(table),
     ...(nodes.length === 1 || settings.some((word) => PROXY_FLAGS.test(word))
       ? []
@@ -242,9 +251,12 @@ async function checkFree(port: number): Promise<void> {
 /**
  * Rejects if the directory holds a cluster with other members or ports, because its Raft log records both.
  */
-async function claim({ dataDir, nodes, shards }: DevFlags, places: readonly DevNodeAddress[]): Promise<void> {
+async function claim(
+  { dataDir, nodes, shards }: DevFlags,
+  addresses: readonly DevNodeAddress[],
+): Promise<void> {
   const file = join(dataDir, 'flags.txt');
-  const wanted = `--nodes ${nodes} --port ${places[0]?.port}${shards === '1' ? '' : ` --shards ${shards}`}`;
+  const wanted = `--nodes ${nodes} --port ${addresses[0]?.port}${shards === '1' ? '' : ` --shards ${shards}`}`;
   let storedFlags: string;
   try {
     await mkdir(dataDir, { recursive: true });

@@ -55,8 +55,8 @@ export function problemOf(shard: ShardStatus): { readonly message: string; reado
 }
 
 export function problemLines(shards: readonly ShardStatus[]): string[] {
-  const troubles = shards.flatMap((shard) => problemOf(shard) ?? []);
-  return troubles.map(({ message, remedy }) => `${message}. What to do: ${remedy}`);
+  const problems = shards.flatMap((shard) => problemOf(shard) ?? []);
+  return problems.map(({ message, remedy }) => `${message}. What to do: ${remedy}`);
 }
 
 export function planTable(moves: readonly Planned[]): string[] {

@@ -5,7 +5,7 @@
 
 export const CLUSTER_WAITERS_MAX = 64;
 
-export interface Place {
+export interface QueuePosition {
   /** Resolves when the call may join the cluster's queue. Null if it may do so immediately. */
   readonly turn: Promise<void> | null;
   /** Call once, when the call stops waiting. */
@@ -21,7 +21,7 @@ interface Queue {
 export class LocalQueues {
   readonly #queues = new Map<string, Queue>();
 
-  enter(name: string): Place {
+  enter(name: string): QueuePosition {
     const queue = this.#queues.get(name) ?? { admitted: 0, waiting: new Set() };
     this.#queues.set(name, queue);
     if (queue.admitted < CLUSTER_WAITERS_MAX) {

@@ -4,7 +4,7 @@ import type { Traffic, TrafficClient } from '../../server/traffic.ts';
 import { view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { rate, size } from '../base/format.ts';
-import { linkTo } from '../base/place.ts';
+import { linkTo } from '../base/route.ts';
 import { useLoad } from '../base/use-load.ts';
 import { KeyName } from '../keys/key-name.tsx';
 import { Missing, Pending, ShareCell, Table } from '../parts/widgets.tsx';

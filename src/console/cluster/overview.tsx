@@ -115,10 +115,10 @@ function verdictOf(
   [worst]: readonly AlarmView[],
 ): [tone: string, text: string] {
   if (leader === null) return ['error', 'No leader'];
-  const troubles = members.flatMap((member) => {
+  const problems = members.flatMap((member) => {
     if (member.report === null) return `${member.id} does not respond`;
     return lags(member) ? `${member.id} lags` : [];
   });
-  if (troubles.length === 0 && worst === undefined) return ['good', 'Healthy'];
-  return [worst?.level ?? 'warning', troubles.join(', ') || 'Needs attention'];
+  if (problems.length === 0 && worst === undefined) return ['good', 'Healthy'];
+  return [worst?.level ?? 'warning', problems.join(', ') || 'Needs attention'];
 }

@@ -4,7 +4,7 @@ import { useContext, useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
 import { ALL_SEPARATORS } from '../../server/key-tree.ts';
 import { selected } from '../base/api.ts';
-import { changeParams, LINKED_BYTES_MAX, linkTo, type Params } from '../base/place.ts';
+import { changeParams, LINKED_BYTES_MAX, linkTo, type Params } from '../base/route.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Search, Select } from '../parts/widgets.tsx';
 import { bulkDeletion } from './bulk-deletion.tsx';

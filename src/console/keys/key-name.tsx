@@ -1,7 +1,7 @@
 /** How the name and the type of a key appear in lists. */
 import type { VNode } from 'preact';
 import { shownKey } from '../base/bytes.ts';
-import { LINKED_BYTES_MAX, linkToKey } from '../base/place.ts';
+import { LINKED_BYTES_MAX, linkToKey } from '../base/route.ts';
 import { typeName } from './types.ts';
 
 /** Lines break after separators where possible. `folder`: the beginning of the name, which is dimmed. */

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { command } from '../base/api.ts';
 import { bytesOf, type JsonBytes, shown } from '../base/bytes.ts';
 import { count } from '../base/format.ts';
-import { linkTo } from '../base/place.ts';
+import { linkTo } from '../base/route.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Fact, Pending, Table } from '../parts/widgets.tsx';
 import type { KeyFacts } from './types.ts';

@@ -6,7 +6,7 @@ import { ALL_SEPARATORS, ROW_NAME_BYTES_MAX } from '../../server/key-tree.ts';
 import { MemorySums, type MemoryUse } from '../../server/memory-summary.ts';
 import { selected } from '../base/api.ts';
 import { count, counted, size } from '../base/format.ts';
-import { changeParams, linkTo, type Params } from '../base/place.ts';
+import { changeParams, linkTo, type Params } from '../base/route.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Problem, Search, ShareCell, Table } from '../parts/widgets.tsx';
 import { KeyName, TypeBadge } from './key-name.tsx';

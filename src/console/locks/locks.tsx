@@ -5,7 +5,7 @@ import type { Session } from '../../server/console/views.ts';
 import { ApiError, ask, command } from '../base/api.ts';
 import { bytesOf, type JsonBytes, percentEncoded, shown } from '../base/bytes.ts';
 import { count, counted, duration } from '../base/format.ts';
-import { changeParams, linkTo, type Params } from '../base/place.ts';
+import { changeParams, linkTo, type Params } from '../base/route.ts';
 import { useLoad } from '../base/use-load.ts';
 import { KeyLink } from '../keys/key-name.tsx';
 import { type Claim, LeaseLink, type LockInfo } from '../keys/lock-view.tsx';

@@ -71,7 +71,7 @@ export class DatabaseChoice {
   }
 
   /** Returns the command for the target, null if none is needed, or the reason why it can't be imported. */
-  place(command: ReadCommand): ReadCommand | string | null {
+  route(command: ReadCommand): ReadCommand | string | null {
     const name = (command.args[0] ?? '').toUpperCase();
     const choice = this.#choice;
     const into = this.#into;

@@ -24,7 +24,7 @@ import type { Declarations } from './declarations.ts';
 /** A configuration whose `id` is the node's actual id, never `auto`. */
 export interface NodeConfig extends Config {
   /** With `--id auto`: the name of this node's entry in `--peers`. */
-  readonly place?: NodeId;
+  readonly peerName?: NodeId;
   /** Both are missing without a configuration file. */
   readonly file?: ConfigFile | undefined;
   readonly declarations?: Declarations | undefined;
@@ -33,8 +33,8 @@ export interface NodeConfig extends Config {
 /** Replaces `auto` with the id stored in the data directory, or with a new one. Writes nothing. */
 export async function withId(config: Config): Promise<NodeConfig> {
   if (!isAutoId(config)) return config;
-  const place = config.peers?.find(({ url }) => url === config.httpUrl)?.id ?? asNodeId('node');
-  return { ...config, id: asNodeId((await ownerOf(config.dataDir)) ?? freshId(place)), place };
+  const peerName = config.peers?.find(({ url }) => url === config.httpUrl)?.id ?? asNodeId('node');
+  return { ...config, id: asNodeId((await ownerOf(config.dataDir)) ?? freshId(peerName)), peerName };
 }
 
 /**

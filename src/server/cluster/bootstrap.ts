@@ -103,7 +103,7 @@ export interface BootstrapOptions {
   readonly group: GroupId;
   readonly self: Member;
   /** With `--id auto`: the name of this node in `peers`. */
-  readonly place?: NodeId | undefined;
+  readonly peerName?: NodeId | undefined;
   /** All initial members, including this node. */
   readonly peers: readonly MemberAddress[];
   readonly guard: Guard;
@@ -153,10 +153,10 @@ export class Bootstrap {
   }
 
   #conclude(findings: readonly PollResult[]): InitialLog | 'join' | null {
-    const { group, self, place } = this.#options;
+    const { group, self, peerName } = this.#options;
     const members = [self];
     for (const finding of findings) {
-      if (finding.state === 'founded' && (place === undefined || isVoter(finding.configuration, self.id)))
+      if (finding.state === 'founded' && (peerName === undefined || isVoter(finding.configuration, self.id)))
         return this.#initialLogFor(finding.clusterId, finding.configuration);
       if (finding.state === 'founding') members.push(finding.member);
     }
@@ -204,8 +204,8 @@ export class Bootstrap {
   }
 
   #others(): readonly MemberAddress[] {
-    const { peers, self, place = self.id } = this.#options;
-    return peers.filter(({ id }) => id !== place);
+    const { peers, self, peerName = self.id } = this.#options;
+    return peers.filter(({ id }) => id !== peerName);
   }
 
   #logWaiting(): void {
@@ -253,8 +253,8 @@ function listOf(peers: readonly MemberAddress[]): string {
 /** The local node, as the bootstrap route needs it. */
 export interface BootstrapNode {
   readonly id: NodeId;
-  /** See {@link BootstrapOptions.place}. */
-  readonly place?: NodeId | undefined;
+  /** See {@link BootstrapOptions.peerName}. */
+  readonly peerName?: NodeId | undefined;
   readonly incarnation: string;
   /** `null` while the node joins a cluster or opens its directory. */
   readonly stage: () =>
@@ -285,7 +285,7 @@ export function addBootstrapRoute(
   app.post<{ Body: BootstrapRequest }>(pathOf(group), { schema, logLevel: 'warn' }, (request, reply) => {
     if (!guard.admits(request.headers)) return fail(reply, 401, 'secret', REJECTIONS.secret.text);
     const { from, to, peers } = request.body;
-    if (to !== node.id && to !== node.place)
+    if (to !== node.id && to !== node.peerName)
       return fail(reply, 421, 'misdirected', `this node is ${node.id}, not ${to}; check --peers`);
     const stage = node.stage();
     if (stage === null) return fail(reply, 503, 'starting', `${node.id} is not bootstrapping a cluster`);

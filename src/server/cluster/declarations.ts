@@ -45,15 +45,15 @@ export class Declarations {
     this.#settings = declared.settings;
     const users = new Users(password, catalogue);
     this.#initialDefault = users.default.rules;
-    for (const [name, { place, rules: written }] of declared.users) {
+    for (const [name, { location, rules: written }] of declared.users) {
       const args = users.prepare(['ACL', 'SETUSER', name, 'reset', ...written]);
-      if (typeof args === 'string') throw new ConfigError(`${place}: ${withoutRule(args, written)}`);
+      if (typeof args === 'string') throw new ConfigError(`${location}: ${withoutRule(args, written)}`);
       const rules = new UserRules();
       const words = args.slice(args.lastIndexOf('reset'));
       for (const rule of words) rules.add(rule);
       if (name === DEFAULT_USER && password !== null && rules.enabled && rules.nopass)
         throw new ConfigError(
-          `${place}: the user default has nopass, so the node's password would protect nothing; remove the line, or replace nopass with a password`,
+          `${location}: the user default has nopass, so the node's password would protect nothing; remove the line, or replace nopass with a password`,
         );
       this.#users.set(name, { words, rules });
       this.calls.push(callOf(args));

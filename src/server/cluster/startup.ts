@@ -21,8 +21,8 @@ export type FirstStage =
 
 /** For a new directory: joins a cluster, or bootstraps one, alone or with other nodes. */
 export async function joinOrBootstrap(
-  { peers, join, learner, replace, place, dataDir, requireBootstrapMarker }: NodeConfig,
-  node: Omit<ConstructorParameters<typeof Bootstrap>[0], 'place' | 'peers'>,
+  { peers, join, learner, replace, peerName, dataDir, requireBootstrapMarker }: NodeConfig,
+  node: Omit<ConstructorParameters<typeof Bootstrap>[0], 'peerName' | 'peers'>,
   onStage: (stage: FirstStage) => void,
 ): Promise<InitialLog> {
   const { group, self, guard, logger } = node;
@@ -37,17 +37,17 @@ export async function joinOrBootstrap(
     return joining.run();
   };
   if (join === 'wait') return joinVia(null, replace);
-  if (join !== null) return joinVia(join, replace, place === undefined ? undefined : [join]);
+  if (join !== null) return joinVia(join, replace, peerName === undefined ? undefined : [join]);
   const others = (peers ?? []).map(({ url }) => url).filter((url) => url !== self.url);
   const marker = joinPath(dataDir, BOOTSTRAP_MARKER);
   if (requireBootstrapMarker && !existsSync(marker)) {
     const remedy = `If all data directories are lost, mount them or restore a backup; to start an empty cluster, create the file ${marker} on every node and restart it`;
-    if (place === undefined || others[0] === undefined)
+    if (peerName === undefined || others[0] === undefined)
       throw new RefusedError(`${dataDir} is empty, and this node may not bootstrap a cluster. ${remedy}`);
     return joinVia(others[0], null, others, remedy);
   }
   if (peers === null || peers.length === 1) return initialLogOf(group, [self]);
-  const bootstrap = new Bootstrap({ ...node, place, peers });
+  const bootstrap = new Bootstrap({ ...node, peerName, peers });
   onStage({ name: 'founding', bootstrap });
   const beginning = await bootstrap.run();
   if (beginning !== 'join') return beginning;

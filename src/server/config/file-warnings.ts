@@ -90,12 +90,12 @@ function* excessiveMaxmemory({ settings }: ConfigFile): Generator<string> {
   const mib = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB`;
   const extra = packedBeyondHeap(Infinity, capacity);
   const packed = extra > 0 ? ` (${mib(limit + extra)} with only small values)` : '';
-  yield `${line.place}: maxmemory is more than this node's limit of about ${mib(limit)}${packed}, and the lower one applies; raise memory, or lower maxmemory`;
+  yield `${line.location}: maxmemory is more than this node's limit of about ${mib(limit)}${packed}, and the lower one applies; raise memory, or lower maxmemory`;
 }
 
 function* unusedPassword({ users }: ConfigFile, { password }: Config): Generator<string> {
   const user = users.get('default');
   if (user === undefined || password === null) return;
   if (!user.rules.some((rule) => rule === `>${utf8Of(password)}` || rule === `#${hash('sha256', password)}`))
-    yield `${user.place}: this line sets the passwords of default, and the node's own password is not among them; add it, or clients cannot use it`;
+    yield `${user.location}: this line sets the passwords of default, and the node's own password is not among them; add it, or clients cannot use it`;
 }

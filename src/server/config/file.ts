@@ -38,8 +38,8 @@ export interface FileValue {
 
 /** The replicated state that a file declares, by name. */
 export interface Declared {
-  readonly settings: ReadonlyMap<string, { readonly place: string; readonly value: string }>;
-  readonly users: ReadonlyMap<string, { readonly place: string; readonly rules: readonly string[] }>;
+  readonly settings: ReadonlyMap<string, { readonly location: string; readonly value: string }>;
+  readonly users: ReadonlyMap<string, { readonly location: string; readonly rules: readonly string[] }>;
 }
 
 export interface ConfigFile extends Declared {
@@ -58,7 +58,7 @@ export interface ConfigFile extends Declared {
 }
 
 interface Directive {
-  readonly place: string;
+  readonly location: string;
   readonly name: string;
   /** Byte strings. */
   readonly words: readonly string[];
@@ -90,8 +90,8 @@ export function readConfigFile(path: string): ConfigFile {
 class FileReader implements ConfigFile {
   readonly path: string;
   readonly values = new Map<string, FileValue>();
-  readonly settings = new Map<string, { place: string; value: string }>();
-  readonly users = new Map<string, { place: string; rules: string[] }>();
+  readonly settings = new Map<string, { location: string; value: string }>();
+  readonly users = new Map<string, { location: string; rules: string[] }>();
   readonly ignored = new Map<string, string>();
   readonly warnings: string[] = [];
   readonly unmet: string[] = [];
@@ -108,11 +108,11 @@ class FileReader implements ConfigFile {
     const shown = path.endsWith('.conf') || existsSync(path) ? path : 'that an argument names';
     this.#attempt(`the configuration file ${shown}`, () => this.#collect(path, []));
     for (const each of this.#directives)
-      this.#attempt(`${each.place}: ${each.name}`, () => this.#apply(each));
+      this.#attempt(`${each.location}: ${each.name}`, () => this.#apply(each));
     const certificate = this.#last('tls-cert-file');
     if (certificate !== undefined && this.values.has('tls-cert') && !this.#last('tls-auth-clients'))
       this.#problems.push(
-        `${certificate.place}: Redis assumes "tls-auth-clients yes", but ${NO_CLIENT_CERTIFICATES}`,
+        `${certificate.location}: Redis assumes "tls-auth-clients yes", but ${NO_CLIENT_CERTIFICATES}`,
       );
     if (this.#problems.length > 0)
       throw new ConfigError(this.#problems.slice(0, PROBLEMS_SHOWN_MAX).join('\n'));
@@ -139,51 +139,51 @@ class FileReader implements ConfigFile {
   /** Lists the directives of a file and of those that it includes. `outer`: the files that include it. */
   #collect(path: string, outer: readonly string[]): void {
     if (outer.includes(resolve(path))) throw new InvalidValue('makes a file include itself; remove it');
-    for (const { place, text } of this.#linesOf(path)) {
+    for (const { location, text } of this.#linesOf(path)) {
       this.lines.push(text);
       const [first, ...words] = splitWords(text) ?? [];
       if (first === undefined) {
-        this.#problems.push(`${place}: the quotes do not match; close each one, and put a space after it`);
+        this.#problems.push(`${location}: the quotes do not match; close each one, and put a space after it`);
         continue;
       }
       if (first.includes(NO_BREAK_SPACE)) {
-        this.#problems.push(`${place}: the line ${HAS_NO_BREAK_SPACE}`);
+        this.#problems.push(`${location}: the line ${HAS_NO_BREAK_SPACE}`);
         continue;
       }
       const name = modernName(first.toLowerCase());
       if (name === 'dir') this.#redisDirectory = pathIn(this.#redisDirectory, toText(words[0] ?? ''));
-      if (name !== 'include') this.#directives.push({ place, name, words, folder: dirname(path) });
+      if (name !== 'include') this.#directives.push({ location, name, words, folder: dirname(path) });
       else
-        this.#attempt(`${place}: include`, () => {
+        this.#attempt(`${location}: include`, () => {
           const pattern = single(words);
           const isBeside =
             this.#last('dir') === undefined && globSync(pattern, { cwd: dirname(path) }).length > 0;
           const cwd = isBeside ? dirname(path) : this.#redisDirectory;
           const paths = /[*?[]/.test(pattern) ? globSync(pattern, { cwd }).sort() : [pattern];
-          if (paths.length === 0) this.warnings.push(`${place}: include matches no file`);
+          if (paths.length === 0) this.warnings.push(`${location}: include matches no file`);
           for (const each of paths) this.#collect(resolve(cwd, each), [...outer, resolve(path)]);
         });
     }
   }
 
   #apply(directive: Directive): void {
-    const { place, name, words } = directive;
+    const { location, name, words } = directive;
     const own = DIRECTIVES.get(RENAMED.get(name) ?? name);
     const replicated = settings.get(name);
     const value = toText(words.join(' '));
     const unmet = whyUnmet(name, value);
-    if (unmet !== null && directive === this.#last(name)) this.unmet.push(`${place}: ${name} ${unmet}`);
+    if (unmet !== null && directive === this.#last(name)) this.unmet.push(`${location}: ${name} ${unmet}`);
     if (isIgnored(name, value)) this.ignored.set(name, value);
     else if (own !== undefined) this.#setOwn(directive, own);
     else if (replicated !== undefined) this.#setReplicated(directive, replicated);
-    else if (name === 'user') this.#addUser(place, words);
-    else if (name !== 'aclfile') this.#problems.push(`${place}: ${whyRejected(name)}`);
+    else if (name === 'user') this.#addUser(location, words);
+    else if (name !== 'aclfile') this.#problems.push(`${location}: ${whyRejected(name)}`);
     else if (single(words) !== '' && directive === this.#last(name))
       for (const line of this.#linesOf(resolve(this.#redisDirectory, value))) this.#addAclLine(line);
   }
 
   #setOwn(directive: Directive, { flag, read, secret }: Setting<unknown>): void {
-    const { place, name, folder } = directive;
+    const { location, name, folder } = directive;
     const isOfRedis = RENAMED.has(name);
     const isSecretFile = secret === true && name === `${flag}-file`;
     let text = this.#textOf(directive);
@@ -194,7 +194,7 @@ class FileReader implements ConfigFile {
     else if (isSecretFile || read === readPath || read === readBackupTarget)
       text = pathIn(isOfRedis ? this.#redisDirectory : folder, text);
     this.values.set(flag, {
-      from: `${place}: ${name}`,
+      from: `${location}: ${name}`,
       text,
       isSecretFile,
       ...(name === 'dir' && this.#isDirRelative() && { relativeDir: relative('.', text) }),
@@ -209,7 +209,7 @@ class FileReader implements ConfigFile {
     );
   }
 
-  #textOf({ place, name, words }: Directive): string {
+  #textOf({ location, name, words }: Directive): string {
     if (name === 'loglevel') return REDIS_LOG_LEVELS.get(single(words).toLowerCase()) ?? single(words);
     // The names of Valkey's plain formats.
     if (name === 'log-format' && /^(?:legacy|logfmt)$/i.test(single(words))) return 'text';
@@ -218,35 +218,36 @@ class FileReader implements ConfigFile {
     const host = hostAmong(addresses);
     // A leading "-" marks an address as optional.
     if (addresses.filter((address) => !address.startsWith('-')).length > 1)
-      this.warnings.push(`${place}: a node binds one address, so only ${host} counts`);
+      this.warnings.push(`${location}: a node binds one address, so only ${host} counts`);
     return host;
   }
 
-  #setReplicated({ place, name, words }: Directive, { parse }: ReplicatedSetting): void {
+  #setReplicated({ location, name, words }: Directive, { parse }: ReplicatedSetting): void {
     const parsed = parse(single(words));
     if ('problem' in parsed) throw new InvalidValue(`is not valid: ${parsed.problem}`);
-    this.settings.set(name, { place, value: parsed.value });
+    this.settings.set(name, { location, value: parsed.value });
   }
 
-  #addAclLine({ place, text }: Line): void {
+  #addAclLine({ location, text }: Line): void {
     // Quotes are ordinary characters in an ACL file.
     const [keyword = '', ...words] = text.match(/[^ \t]+/g) ?? [];
-    if (keyword.includes(NO_BREAK_SPACE)) this.#problems.push(`${place}: the line ${HAS_NO_BREAK_SPACE}`);
+    if (keyword.includes(NO_BREAK_SPACE)) this.#problems.push(`${location}: the line ${HAS_NO_BREAK_SPACE}`);
     else if (keyword.toLowerCase() !== 'user')
-      this.#problems.push(`${place}: the line must begin with "user"`);
-    else this.#attempt(`${place}: user`, () => this.#addUser(place, words));
+      this.#problems.push(`${location}: the line must begin with "user"`);
+    else this.#attempt(`${location}: user`, () => this.#addUser(location, words));
   }
 
-  #addUser(place: string, [name, ...rules]: readonly string[]): void {
+  #addUser(location: string, [name, ...rules]: readonly string[]): void {
     if (name === undefined) throw new InvalidValue('needs a name');
     // Names, passwords, patterns and arguments may contain any character.
     if (rules.some((rule) => rule.replace(/[<>~&|].*/s, '').includes(NO_BREAK_SPACE)))
       throw new InvalidValue(HAS_NO_BREAK_SPACE);
     if ([name, ...rules].some((word) => word.includes(NO_BREAK_SPACE)))
-      this.warnings.push(`${place}: user ${HAS_NO_BREAK_SPACE}, unless it is intended`);
+      this.warnings.push(`${location}: user ${HAS_NO_BREAK_SPACE}, unless it is intended`);
     const earlier = this.users.get(name);
-    if (earlier !== undefined) throw new InvalidValue(`is also declared at ${earlier.place}; keep one line`);
-    this.users.set(name, { place, rules });
+    if (earlier !== undefined)
+      throw new InvalidValue(`is also declared at ${earlier.location}; keep one line`);
+    this.users.set(name, { location, rules });
   }
 }
 

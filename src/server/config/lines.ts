@@ -13,7 +13,7 @@ const INDENT = /^(?:\xef\xbb\xbf|[ \t])+/;
 
 export interface Line {
   /** `path:number`. */
-  readonly place: string;
+  readonly location: string;
   /** A byte string, because passwords and key patterns need not be UTF-8. */
   readonly text: string;
 }
@@ -24,7 +24,7 @@ export function linesOf(path: string): Line[] {
   if (content.includes('\0')) throw new InvalidValue('is not a text file; to load data, use kvorum import');
   return content
     .split('\n')
-    .map((text, at) => ({ place: `${path}:${at + 1}`, text: text.replace(INDENT, '') }))
+    .map((text, at) => ({ location: `${path}:${at + 1}`, text: text.replace(INDENT, '') }))
     .filter(({ text }) => text !== '' && !text.startsWith('#'));
 }
 

@@ -247,7 +247,7 @@ test('a follower that lags is isolated until it has caught up, and applies entri
     endEntry();
   };
   const apply = { applied: 5, snapshot: null, stuck: null };
-  driver.onCondition(
+  driver.onHealthReport(
     leader,
     encodeHealthReport({ time: 2000, trouble: null, syncMs: 0, apply, overdue: [[5, 1000]] }),
   );
@@ -355,7 +355,7 @@ test('a node that is short of CPU raises an alarm, and a follower that gets its 
   pass(600_000);
   expect(driver.status().alarms.map(({ name }) => name)).toContain('cpu-short');
 
-  driver.onCondition(leader, driver.condition());
+  driver.onHealthReport(leader, driver.encodedReport());
   driver.onMessage(leader, {
     type: 'heartbeat',
     term,

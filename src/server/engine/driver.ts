@@ -452,8 +452,8 @@ export class Driver implements Engine {
   }
 
   /** Returns the health report that this node sends to its peers. */
-  condition(retention?: Pick<HealthReport, 'isWatched' | 'retainsMs'>): Uint8Array {
-    return this.#memberHealth.condition({
+  encodedReport(retention?: Pick<HealthReport, 'isWatched' | 'retainsMs'>): Uint8Array {
+    return this.#memberHealth.encodedReport({
       stallMs: expectedStallMs(this.#node, this.id),
       apply: this.#healing.report,
       overdue: this.#lag.overdue,
@@ -464,8 +464,8 @@ export class Driver implements Engine {
   }
 
   /** Returns the member's latest report. */
-  onCondition(from: NodeId, condition: Uint8Array): HealthReport | undefined {
-    this.#memberHealth.onReport(from, condition);
+  onHealthReport(from: NodeId, bytes: Uint8Array): HealthReport | undefined {
+    this.#memberHealth.onReport(from, bytes);
     const report = this.#memberHealth.reportOf(from);
     if (report !== undefined) this.#lag.onReport(from, report, this.#options.clock.monotonic());
     this.#expectStall(from, report?.stallMs ?? 0);

@@ -58,8 +58,8 @@ export interface ApplyReport {
   } | null;
 }
 
-export function encodeHealthReport(condition: HealthReport): Uint8Array {
-  return Buffer.from(JSON.stringify(condition));
+export function encodeHealthReport(report: HealthReport): Uint8Array {
+  return Buffer.from(JSON.stringify(report));
 }
 
 /** Returns `null` if the bytes are not a valid health report. */

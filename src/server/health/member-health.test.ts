@@ -48,7 +48,7 @@ function receive(
 it('the cluster time is the local clock until another member has reported its clock', () => {
   wall += HOUR;
   expect(memberHealth.time()).toBe(T + HOUR);
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
 });
 
 it("the cluster time follows the majority's clocks, regardless of the local clock", () => {
@@ -59,7 +59,7 @@ it("the cluster time follows the majority's clocks, regardless of the local cloc
     memberHealth.update();
     expect(memberHealth.time()).toBe(T + steady);
     expect(memberHealth.clockOffsetMs).toBe(offset);
-    expect(memberHealth.trouble).toBe('clock off');
+    expect(memberHealth.unhealthyReason).toBe('clock off');
     pass(10);
   }
 });
@@ -117,37 +117,37 @@ it("discards a member's earlier clock samples when its clock is set back", () =>
 
 it('considers a disk slow only relative to those of the other members', () => {
   for (let syncs = 0; syncs < 100; syncs++) memberHealth.synced(200);
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
   receive(n2, { syncMs: 190 });
   receive(n3, { syncMs: 210 });
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
   receive(n2, { syncMs: 3 });
   receive(n3, { syncMs: 4 });
-  expect(memberHealth.trouble).toBe('slow disk');
+  expect(memberHealth.unhealthyReason).toBe('slow disk');
 });
 
 it('does not take a member with too few fsyncs for one with a fast disk', () => {
-  const withoutSamples = memberHealth.condition({});
+  const withoutSamples = memberHealth.encodedReport({});
   for (const member of [n2, n3]) memberHealth.onReport(member, withoutSamples);
   for (let syncs = 0; syncs < 5; syncs++) memberHealth.synced(200);
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
   receive(n2, { syncMs: 0 });
-  expect(memberHealth.trouble).toBe('slow disk');
+  expect(memberHealth.unhealthyReason).toBe('slow disk');
 });
 
 it('takes 0 ms from an older release for a fast disk', () => {
   memberHealth.onReport(n2, Buffer.from(JSON.stringify({ time: T, trouble: null, syncMs: 0 })));
   for (let syncs = 0; syncs < 5; syncs++) memberHealth.synced(200);
-  expect(memberHealth.trouble).toBe('slow disk');
+  expect(memberHealth.unhealthyReason).toBe('slow disk');
 });
 
 it('compares a disk only with those of connected voters', () => {
   configuration = newConfiguration(numberedMembers(3), 2);
   for (const member of [n2, n3]) receive(member, { syncMs: 3 });
   for (let syncs = 0; syncs < 5; syncs++) memberHealth.synced(200);
-  expect(memberHealth.trouble).toBe('slow disk');
+  expect(memberHealth.unhealthyReason).toBe('slow disk');
   disconnected = [n2];
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
 });
 
 it('forgets removed members, and the last member follows its own clock', () => {
@@ -164,16 +164,16 @@ it('ignores a single slow fsync, and forgets slow fsyncs after a minute without 
   receive(n3, { syncMs: 4 });
   memberHealth.synced(15_000);
   for (let syncs = 0; syncs < 10; syncs++) memberHealth.synced(4);
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
   for (let syncs = 0; syncs < 15; syncs++) memberHealth.synced(200);
-  expect(memberHealth.trouble).toBe('slow disk');
+  expect(memberHealth.unhealthyReason).toBe('slow disk');
   pass(61_000);
-  expect(memberHealth.trouble).toBe(null);
+  expect(memberHealth.unhealthyReason).toBe(null);
 });
 
 it('reports a hanging disk write immediately', () => {
   diskStuck = true;
-  expect(memberHealth.trouble).toBe('disk stuck');
+  expect(memberHealth.unhealthyReason).toBe('disk stuck');
 });
 
 it('lists the unhealthy members, and ignores malformed reports', () => {

@@ -78,14 +78,14 @@ export class MemberHealth {
 
   /** Called when a member's health report arrives. Older releases send none. */
   onReport(from: NodeId, bytes: Uint8Array): void {
-    const condition = decodeHealthReport(bytes);
-    if (condition === null || this.#wasRemoved(from)) return;
-    const { time } = condition;
+    const report = decodeHealthReport(bytes);
+    if (report === null || this.#wasRemoved(from)) return;
+    const { time } = report;
     const last = this.#reports.get(from);
     // If the member's clock was set back, its earlier samples are no longer valid.
     const known = last !== undefined && time >= last.time ? last.ahead : [];
     const ahead = [...known, time - this.#options.clock.monotonic()].slice(-SAMPLES);
-    this.#reports.set(from, { ...condition, ahead });
+    this.#reports.set(from, { ...report, ahead });
     // Before its first report, the member's clock counted as the earliest. The resulting change is not a
     // jump.
     if (last === undefined) this.#majorityOffset = null;
@@ -153,7 +153,7 @@ export class MemberHealth {
   }
 
   /** Why this node should not be the leader, or `null` if it is healthy. */
-  get trouble(): string | null {
+  get unhealthyReason(): string | null {
     if (this.#options.isStuck?.() === true) return STUCK;
     if (this.#options.isDiskLow()) return DISK_FULL;
     if (this.#options.isDiskStuck()) return 'disk stuck';
@@ -167,19 +167,19 @@ export class MemberHealth {
   }
 
   /** Returns this node's encoded health report. */
-  condition(parts: Omit<HealthReport, 'time' | 'trouble' | 'syncMs'>): Uint8Array {
-    const condition: HealthReport = {
+  encodedReport(parts: Omit<HealthReport, 'time' | 'trouble' | 'syncMs'>): Uint8Array {
+    const report: HealthReport = {
       time: this.#options.clock.wall(),
-      trouble: this.trouble,
+      trouble: this.unhealthyReason,
       syncMs: this.#syncMs,
       ...parts,
     };
-    return encodeHealthReport(condition);
+    return encodeHealthReport(report);
   }
 
   /** Returns the unhealthy members, which should not be the leader if another member can be. */
   unhealthy(): ReadonlySet<NodeId> {
-    return new Set(this.#membersWith((trouble) => trouble !== null));
+    return new Set(this.#membersWith((reason) => reason !== null));
   }
 
   /** Whether no entry can be committed without a member that reports a nearly full disk. */
@@ -190,11 +190,11 @@ export class MemberHealth {
 
   /** Returns the members that have stopped applying entries. */
   stuck(): NodeId[] {
-    return this.#membersWith((trouble) => trouble === STUCK);
+    return this.#membersWith((reason) => reason === STUCK);
   }
 
-  #membersWith(matches: (trouble: string | null) => boolean): NodeId[] {
-    const members = matches(this.trouble) ? [this.#options.self] : [];
+  #membersWith(matches: (reason: string | null) => boolean): NodeId[] {
+    const members = matches(this.unhealthyReason) ? [this.#options.self] : [];
     for (const [id, { trouble }] of this.#reports) if (matches(trouble)) members.push(id);
     return members;
   }

@@ -84,8 +84,8 @@ export function addDeclarationsRoute(
 
 /** Returns the error if a user is invalid. */
 function declarationsIn(body: DeclarationsRequest, { catalogue }: Users): Declarations | string {
-  const settings = new Map(body.settings.map(({ name, value }) => [name, { place: name, value }]));
-  const users = new Map(body.users.map(({ name, rules }) => [name, { place: `user ${name}`, rules }]));
+  const settings = new Map(body.settings.map(({ name, value }) => [name, { location: name, value }]));
+  const users = new Map(body.users.map(({ name, rules }) => [name, { location: `user ${name}`, rules }]));
   try {
     return new Declarations({ settings, users }, body.password, catalogue);
   } catch (error) {

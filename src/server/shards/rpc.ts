@@ -10,7 +10,7 @@ import type { ShardChange } from '../../store/commands/shards.ts';
 import type { Backlog } from '../../store/migration/chunk-reader.ts';
 import type { Attempt } from '../../store/migration/departures.ts';
 import type { LeaseMark, LeaseUpdate } from '../../store/migration/lease-copies.ts';
-import type { Common } from '../../store/migration/membership.ts';
+import type { CommonTablesDiff } from '../../store/migration/membership.ts';
 import type { SlotMap } from '../../store/slots/slot-map.ts';
 import type { LeaseProgress, Migration, Position, ShardRecord, ShardState } from '../../store/slots/state.ts';
 import type { LockQuery, LockView } from '../engine/lock-view.ts';
@@ -158,7 +158,7 @@ export interface ShardRpcs {
    * Fetches changes to the common tables. `known` has the table, key and SHA-1 of each entry that the caller
    * has.
    */
-  common: [{ from: number; known: readonly (readonly [string, string, string])[] }, Common];
+  common: [{ from: number; known: readonly (readonly [string, string, string])[] }, CommonTablesDiff];
   /** Waits until the shard has this version of the common tables. */
   sync: [{ version: number }, null];
   /**

@@ -164,7 +164,7 @@ export class Attempt {
     let unmet: { readonly error: Uint8Array; readonly position: number } | undefined;
     for (const { part, result } of this.#participants) {
       if (result === 'watch') continue;
-      if (!('error' in result)) part.place(result, replies);
+      if (!('error' in result)) part.insertReplies(result, replies);
       else if (firstPrecondition(part) <= (unmet?.position ?? Infinity))
         unmet = { error: result.error, position: firstPrecondition(part) };
     }

@@ -39,7 +39,7 @@ export class Part {
   }
 
   /** Copies the replies of the pieces to their positions in `all`. */
-  place(replies: readonly Uint8Array[], all: Uint8Array[]): void {
+  insertReplies(replies: readonly Uint8Array[], all: Uint8Array[]): void {
     this.positions.forEach((position, at) => (all[position] = replies[at] as Uint8Array));
   }
 

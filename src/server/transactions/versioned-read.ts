@@ -51,7 +51,7 @@ export async function readWithoutLocks(
       const { type, text } = readHead(reader);
       if (type === 'error' && errorCodeOf(text) === 'TOOLONG') return 'tooLong';
       if (type !== 'array') return type === 'error' ? 'failed' : 'changed';
-      part.place(part.readReplies(reader, reply), replies);
+      part.insertReplies(part.readReplies(reader, reply), replies);
       return 'read';
     }),
   );

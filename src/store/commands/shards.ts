@@ -30,7 +30,7 @@ import {
 import { applyLeaseUpdate, endMissingLeases, type LeaseUpdate } from '../migration/lease-copies.ts';
 import {
   add,
-  type Common,
+  type CommonTablesDiff,
   fence,
   freeze,
   join,
@@ -54,7 +54,7 @@ export type ShardChange =
   | { readonly type: 'add'; readonly own: ShardRecord; readonly added: ShardRecord }
   | { readonly type: 'join'; readonly first: ShardRecord; readonly own: ShardRecord }
   | { readonly type: 'relist'; readonly clusterId: string; readonly urls: readonly string[] | null }
-  | { readonly type: 'common'; readonly common: Common }
+  | { readonly type: 'common'; readonly common: CommonTablesDiff }
   | { readonly type: 'recover'; readonly recovered: Recovered }
   | { readonly type: 'session'; readonly id: number; readonly owner: string }
   /** This type of change exists since log format 8. */

@@ -8,7 +8,7 @@
 import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
-import type { Common } from './common.ts';
+import type { SharedState } from './shared-state.ts';
 import { countedBytes } from './data-size.ts';
 import { Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
@@ -51,7 +51,7 @@ export interface PackedSize {
   readonly finalized: number;
 }
 
-export class Databases implements Common {
+export class Databases implements SharedState {
   writeNumber = 0;
   bytes = 0;
   /**
@@ -71,7 +71,7 @@ export class Databases implements Common {
   readonly scriptHistory: ScriptHistory = new ScriptHistory();
   readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;
-  waiting: Common['waiting'] = null;
+  waiting: SharedState['waiting'] = null;
   readonly ownership: SlotOwnership;
   readonly layout: Layout;
   readonly timed: boolean;
@@ -179,20 +179,20 @@ export class Databases implements Common {
   }
 
   at(database: number): Keyspace {
-    return this.#byNumber[database] ?? this.#place(new Keyspace(this, database));
+    return this.#byNumber[database] ?? this.#register(new Keyspace(this, database));
   }
 
   swap(first: number, second: number): void {
     const [one, other] = [this.at(first), this.at(second)];
     if (one === other) return;
-    const place = (): void => {
-      this.#place(one);
-      this.#place(other);
+    const register = (): void => {
+      this.#register(one);
+      this.#register(other);
     };
     // On a rollback this step runs last, after the two keyspaces have got their old database numbers back.
-    if (this.undo.beforeChange()) this.undo.add({ undo: place }, 0);
+    if (this.undo.beforeChange()) this.undo.add({ undo: register }, 0);
     one.swapWith(other);
-    place();
+    register();
     this.undo.whenApplied(() => {
       this.ownership.replaced(first);
       this.ownership.replaced(second);
@@ -219,14 +219,14 @@ export class Databases implements Common {
     for (const keyspace of this.#all) if (hasKeys(keyspace)) keyspace.clear();
   }
 
-  /** Picks a database, weighted by its number of keys. `place`: a random number in [0, 1). */
-  pick(by: 'size' | 'expiring', place: number): Keyspace {
-    let left = place * this[by];
+  /** Picks a database, weighted by its number of keys. `random`: a random number in [0, 1). */
+  pick(by: 'size' | 'expiring', random: number): Keyspace {
+    let left = random * this[by];
     for (const keyspace of this.#all) if ((left -= keyspace[by]) < 0) return keyspace;
     return this.at(0);
   }
 
-  #place(keyspace: Keyspace): Keyspace {
+  #register(keyspace: Keyspace): Keyspace {
     invariant(keyspace.database < DATABASES_MAX, `database ${keyspace.database} is out of range`);
     this.#byNumber[keyspace.database] = keyspace;
     this.#all = this.#byNumber.filter((each) => each !== undefined);

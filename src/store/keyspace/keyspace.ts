@@ -4,7 +4,7 @@
  * An expired key is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
  */
-import type { Common } from './common.ts';
+import type { SharedState } from './shared-state.ts';
 import { readCopyBytes } from './copy-charges.ts';
 import { countedBytes, DataSize } from './data-size.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
@@ -79,7 +79,7 @@ export class Keyspace {
    * none.
    */
   swappedAt = 0;
-  readonly #common: Common;
+  readonly #shared: SharedState;
   #table: KeyTable;
   /**
    * The *removal version* of each bucket: the highest version of all keys removed from it. It serves as the
@@ -101,25 +101,25 @@ export class Keyspace {
   readonly usage: UsageClock;
   readonly timed: boolean;
 
-  constructor(common: Common, database: number) {
-    this.#common = common;
+  constructor(shared: SharedState, database: number) {
+    this.#shared = shared;
     this.database = database;
-    this.usage = common.usage;
-    this.timed = common.timed;
+    this.usage = shared.usage;
+    this.timed = shared.timed;
     this.#table = this.newTable();
   }
 
   get scriptHistory(): ScriptHistory {
-    return this.#common.scriptHistory;
+    return this.#shared.scriptHistory;
   }
 
   get writeNumber(): number {
-    return this.#common.writeNumber;
+    return this.#shared.writeNumber;
   }
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
-    return this.#dataSize.inFormat(this.#common.format);
+    return this.#dataSize.inFormat(this.#shared.format);
   }
 
   /** How much less than `bytes` the keys count as in the newest format. */
@@ -134,17 +134,17 @@ export class Keyspace {
 
   /** Records stream data that members of older releases keep on their heaps: see `Databases.copiedBytes`. */
   streamGrew(bytes: number): void {
-    if (this.#common.format < FORMAT_OF.packedSizes) this.#common.copiedBytes += bytes;
+    if (this.#shared.format < FORMAT_OF.packedSizes) this.#shared.copiedBytes += bytes;
   }
 
   /** The part of `bytes` that a key accounts for. */
   bytesOf(entry: Entry): number {
-    return countedBytes(this.#common.format, entry.bytes, entry.savedBytes, entry.packedSince);
+    return countedBytes(this.#shared.format, entry.bytes, entry.savedBytes, entry.packedSince);
   }
 
   /** See {@link readCopyBytes}. */
   readCopyBytes(value: Value | undefined): number {
-    return readCopyBytes(value, this.#common.hasLocalBudgets ? FORMAT_MAX : this.#common.format);
+    return readCopyBytes(value, this.#shared.hasLocalBudgets ? FORMAT_MAX : this.#shared.format);
   }
 
   /** Number of keys. As in Redis, includes expired keys that are not removed yet. */
@@ -154,7 +154,7 @@ export class Keyspace {
 
   /** Like `size`, but excludes keys of slots that this shard does not own: see `shard/shard.ts`. */
   get visible(): number {
-    return Math.max(0, this.#size - this.#common.ownership.hiddenIn(this.database));
+    return Math.max(0, this.#size - this.#shared.ownership.hiddenIn(this.database));
   }
 
   /** Number of keys with a TTL. */
@@ -197,7 +197,7 @@ export class Keyspace {
 
   /** Returns an empty table of the kind that this store uses. */
   newTable(): KeyTable {
-    return new KeyTable(this.timed, this.#common.packs);
+    return new KeyTable(this.timed, this.#shared.packs);
   }
 
   /** Bytes of the off-heap cells in use, including those that open point-in-time views keep alive. */
@@ -249,7 +249,7 @@ export class Keyspace {
   /** Like `find`, but reports a missing key. For reads that do not count as an access, such as TYPE. */
   inspect(key: string, now: number): Entry | undefined {
     const entry = this.find(key, now);
-    if (entry === undefined) this.#common.listener?.missed?.(key, this.database);
+    if (entry === undefined) this.#shared.listener?.missed?.(key, this.database);
     return entry;
   }
 
@@ -313,7 +313,7 @@ export class Keyspace {
     }
     const parts = entry.expiring;
     if (parts === null || parts.first > now || maxParts === 0) return 0;
-    this.#common.writeNumber++;
+    this.#shared.writeNumber++;
     this.change(key, entry);
     const removed = parts.remove(now, maxParts);
     this.usage.expiredParts += removed;
@@ -330,7 +330,7 @@ export class Keyspace {
   set(key: string, value: Value, expiresAt: number, known?: Entry, lease = 0): Entry {
     const hash = known === undefined || this.#views.length > 0 ? fnv1a(key) : 0;
     let entry = known ?? this.#table.get(key, hash);
-    if (this.#common.undo.beforeChange()) {
+    if (this.#shared.undo.beforeChange()) {
       meter.charge((entry === undefined ? KEY_BYTES : 0) + ownObjectBytes(value));
       this.#save(key, entry);
     }
@@ -343,7 +343,7 @@ export class Keyspace {
     } else {
       if (this.#views.length > 0) this.#notifyViews(entry, hash);
       const hasExpired = isExpired(entry, this.usage.now);
-      reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : null, this.database);
+      reportPrevious(this.#shared, key, entry, hasExpired ? 'expired' : null, this.database);
       if (hasExpired) {
         this.#notifyExpired(key, entry.expiresAt, this.usage.now);
         this.notify('n', 'new', key);
@@ -381,10 +381,10 @@ export class Keyspace {
       this.#uncountValue(entry);
       this.#changing.push(isPacked(entry) ? entry.open() : onHeap(entry));
       const { value } = entry;
-      if (!isString(value)) value.keepLayout?.(this.#common.keepsLayouts);
+      if (!isString(value)) value.keepLayout?.(this.#shared.keepsLayouts);
     } else if (entry.version === this.writeNumber) return;
     if (silently) {
-      const { ownership, undo } = this.#common;
+      const { ownership, undo } = this.#shared;
       const { database } = this;
       if (ownership.tracksChanges) undo.whenApplied(() => ownership.keyChanged(key, database));
       return;
@@ -435,15 +435,15 @@ export class Keyspace {
     const hash = fnv1a(key);
     const entry = this.#table.get(key, hash);
     if (entry === undefined) return false;
-    const { undo } = this.#common;
+    const { undo } = this.#shared;
     if (undo.isOpen && (reason === 'expired' || undo.beforeChange())) this.#save(key, entry);
     if (this.#views.length > 0) this.#notifyViews(entry, hash);
     const hasExpired = reason === 'deleted' && isExpired(entry, this.usage.now);
-    reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : reason, this.database);
+    reportPrevious(this.#shared, key, entry, hasExpired ? 'expired' : reason, this.database);
     this.#uncountValue(entry);
     const at = bucketOf(hash);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
-    const { ownership } = this.#common;
+    const { ownership } = this.#shared;
     if (ownership.hides(key))
       ownership.hiddenRemoved(key, this.database, entry.expiresAt !== 0, this.#table, at);
     this.#table.delete(entry, hash);
@@ -464,13 +464,13 @@ export class Keyspace {
     this.#table = this.newTable();
     this.#parts = new PartExpiries();
     this.#size = 0;
-    this.#common.bytes -= this.bytes;
+    this.#shared.bytes -= this.bytes;
     this.#dataSize = new DataSize();
     this.#changing = [];
     const { database } = this;
-    this.#common.undo.whenApplied(() => {
-      if (size > 0) this.#common.ownership.flushed(this, table, size);
-      this.#common.listener?.cleared(database);
+    this.#shared.undo.whenApplied(() => {
+      if (size > 0) this.#shared.ownership.flushed(this, table, size);
+      this.#shared.listener?.cleared(database);
     });
   }
 
@@ -496,19 +496,19 @@ export class Keyspace {
 
   /** Reports a keyspace event. */
   notify(type: EventClass, event: string, key: string): void {
-    reportEvent(this.#common, type, event, key, this.database);
+    reportEvent(this.#shared, type, event, key, this.database);
   }
 
   /** Reports that `value` replaces the entry's whole value. `set` calls this itself. */
   overwrites(key: string, entry: Pick<Entry, 'value'>, value: Value): void {
-    if (!this.#common.reportsOverwrites) return;
+    if (!this.#shared.reportsOverwrites) return;
     this.notify('o', 'overwritten', key);
     if (typeOf(entry.value) !== typeOf(value)) this.notify('c', 'type_changed', key);
   }
 
   /** Reports a change: see `StoreListener.changed`. */
   changed(key: string, entry?: Entry | null): void {
-    reportChange(this.#common, key, entry, this.database);
+    reportChange(this.#shared, key, entry, this.database);
   }
 
   /**
@@ -527,7 +527,7 @@ export class Keyspace {
     const hash = fnv1a(key);
     for (const view of this.#views) view.beforeAdopt(key, hash);
     this.restore(key, value, attributes, usage);
-    this.#common.ownership.hiddenAdded(this.#table, bucketOf(hash));
+    this.#shared.ownership.hiddenAdded(this.#table, bucketOf(hash));
   }
 
   /**
@@ -550,7 +550,7 @@ export class Keyspace {
     this.#table.insert(key, hash, value, attributes, usage);
     this.#size++;
     this.#countKey(key, value);
-    if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
+    if (typeof value !== 'string') this.#shared.copiedBytes += value.unwrittenBytes ?? 0;
     if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
     this.#parts.track(key, value);
     return true;
@@ -624,7 +624,7 @@ export class Keyspace {
 
   /** The creation version of a key that the current write creates. */
   get #createVersion(): number {
-    return this.#common.recordsCreation ? this.writeNumber : 0;
+    return this.#shared.recordsCreation ? this.writeNumber : 0;
   }
 
   #countKey(key: string, value: Value): void {
@@ -635,7 +635,7 @@ export class Keyspace {
 
   #count(bytes: number, savedBytes: number, packedSince: number): void {
     this.#dataSize.add(bytes, savedBytes, packedSince);
-    this.#common.bytes += countedBytes(this.#common.format, bytes, savedBytes, packedSince);
+    this.#shared.bytes += countedBytes(this.#shared.format, bytes, savedBytes, packedSince);
   }
 
   /** Returns the key's index in `#changing`, or -1. A packed key can have several entry objects. */
@@ -689,7 +689,7 @@ export class Keyspace {
 
   /** Adds the key to the open undo log, unless the request has written it before. */
   #save(key: string, entry: Entry | undefined): void {
-    const { undo } = this.#common;
+    const { undo } = this.#shared;
     if (entry !== undefined && entry.version > undo.writeNumber) return;
     if (this.#savingRequest !== undo.serial) this.#dataSizeBefore.copyFrom(this.#dataSize);
     this.#savingRequest = undo.serial;
@@ -702,7 +702,7 @@ export class Keyspace {
    * If the undo log is open, saves the whole keyspace to it. Call before replacing its table or its number.
    */
   #saveAll(): void {
-    if (!this.#common.undo.isOpen) return;
+    if (!this.#shared.undo.isOpen) return;
     const { database, swappedAt, table, size } = this;
     const dataSize = new DataSize().copyFrom(this.#dataSize);
     const [parts, removals] = [this.#parts, this.#removals.slice()];
@@ -715,14 +715,14 @@ export class Keyspace {
       this.#parts = parts;
       this.#removals.set(removals);
     };
-    this.#common.undo.add({ undo }, KEYSPACE_BYTES);
+    this.#shared.undo.add({ undo }, KEYSPACE_BYTES);
   }
 
   /** Saves the key's old state for the undo log and for open views. */
   #beforeChange(key: string, entry: Entry): void {
-    if (this.#common.undo.beforeChange()) this.#save(key, entry);
+    if (this.#shared.undo.beforeChange()) this.#save(key, entry);
     if (this.#views.length > 0) this.#notifyViews(entry, fnv1a(key));
-    reportPrevious(this.#common, key, entry, null, null);
+    reportPrevious(this.#shared, key, entry, null, null);
   }
 
   #notifyViews(entry: Entry, hash: number): void {

@@ -31,7 +31,7 @@ export const SHARDS_MAX = 64;
  * A version of the tables that all shards copy from the first shard (settings, function libraries and users),
  * as a diff against version `from`.
  */
-export interface Common extends Pick<ShardState, 'commonVersion' | 'usersDeletedAt' | 'shards'> {
+export interface CommonTablesDiff extends Pick<ShardState, 'commonVersion' | 'usersDeletedAt' | 'shards'> {
   readonly from: number;
   readonly texts: readonly (readonly [table: MetaTable, key: string, text: string | null])[];
 }
@@ -125,7 +125,7 @@ export function relist(
   if (isFirst) state.commonVersion++;
 }
 
-export function applyCommon(context: Context, state: ShardState, common: Common): void {
+export function applyCommon(context: Context, state: ShardState, common: CommonTablesDiff): void {
   if (context.shard.isFirst || common.from !== state.commonVersion) return;
   for (const [table, key, text] of common.texts) context.setMeta(table, key, text);
   const deleted = common.texts.flatMap(([table, key, text]) =>

@@ -106,11 +106,11 @@ test('the next write reuses a sequence number that a read did not consume', asyn
 
 test.each(['-UNKNOWN outcome\r\n', '-CLUSTERDOWN no leader\r\n', '-BUSY later\r\n'])(
   'after %j, the command is retried with the same sequence number',
-  async (trouble) => {
+  async (fault) => {
     const session = new Session();
     let times = 0;
     const server = await node((request) =>
-      request[0] === 'INCR' && times++ < 1 ? trouble : session.replyTo(request),
+      request[0] === 'INCR' && times++ < 1 ? fault : session.replyTo(request),
     );
     const writer = await writerTo(server);
     expect(await writer.run([['INCR', 'n']])).toEqual([1]);

@@ -97,7 +97,7 @@ class Digest {
     switch (piece.kind) {
       case 'string':
         return this.addBytes(
-          piece.isFirst && piece.text.length < PAGE_BYTES ? canonical(piece.text) : piece.text,
+          piece.isFirst && piece.text.length < PAGE_BYTES ? comparableText(piece.text) : piece.text,
         );
       case 'bloom':
         return this.addBytes(piece.bytes);
@@ -151,7 +151,7 @@ class Digest {
 }
 
 /** A HyperLogLog has two encodings, and Redis caches its count in it. */
-function canonical(text: string): string {
+function comparableText(text: string): string {
   const registers = isSketch(text) ? newRegisters() : null;
   return registers !== null && mergeInto(registers, text)
     ? Buffer.from(registers.buffer).toString('latin1')

@@ -39,7 +39,7 @@ export interface TestNode {
   /** Called for every message. */
   onMessage: (message: Message) => void;
   /** The last health report of each peer. */
-  readonly conditions: Map<NodeId, string>;
+  readonly healthReports: Map<NodeId, string>;
   readonly down: NodeId[];
   readonly unreachable: NodeId[];
   readonly addresses: Map<NodeId, ClientAddress>;
@@ -63,7 +63,7 @@ export interface NodeOptions
   readonly clusterId?: string | null;
   readonly secret?: string;
   /** Health report that the node sends to its peers. */
-  readonly condition?: string;
+  readonly healthReport?: string;
   /** '1' where it does not matter. */
   readonly incarnation?: string;
   readonly peers?: readonly Member[];
@@ -81,7 +81,7 @@ export async function startNode(watch: Watch, name: string, options: NodeOptions
     app,
     messages: [] as { from: NodeId; message: Message }[],
     onMessage: (_message: Message): void => undefined,
-    conditions: new Map<NodeId, string>(),
+    healthReports: new Map<NodeId, string>(),
     down: [] as NodeId[],
     unreachable: [] as NodeId[],
     addresses: new Map<NodeId, ClientAddress>(),
@@ -116,9 +116,9 @@ export async function startNode(watch: Watch, name: string, options: NodeOptions
       { write: noting((line: string) => node.log.push(JSON.parse(line) as { level: number; msg: string })) },
     ),
     snapshots: options.snapshots ?? { open: () => null },
-    condition: () => Buffer.from(options.condition ?? ''),
-    onCondition: noting((from, condition) => {
-      node.conditions.set(from, Buffer.from(condition).toString());
+    encodedReport: () => Buffer.from(options.healthReport ?? ''),
+    onHealthReport: noting((from, healthReport) => {
+      node.healthReports.set(from, Buffer.from(healthReport).toString());
     }),
     onMessage: noting((from, message) => {
       node.messages.push({ from, message });

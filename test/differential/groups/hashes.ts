@@ -1,5 +1,5 @@
 /** Hashes with few fields, so that commands often use the same ones. Occasionally a hash grows large. */
-import { canonical, type Comparison, type Value } from '../compare.ts';
+import { unorderedText, type Comparison, type Value } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
 function field(source: Source): string {
@@ -41,20 +41,24 @@ const pairsUnlessSmall: Comparison = (expected, actual, args) =>
   args[1] !== SMALL && pairs(expected) === pairs(actual);
 
 const unorderedUnlessSmall: Comparison = (expected, actual, args) =>
-  args[1] !== SMALL && canonical(expected) === canonical(actual);
+  args[1] !== SMALL && unorderedText(expected) === unorderedText(actual);
 
 /** Returns a string of the field-value pairs that does not depend on their order. */
 function pairs(value: Value): string {
-  if (value.type !== '*') return canonical(value);
+  if (value.type !== '*') return unorderedText(value);
   return value.items
-    .map((item, at) => `${at % 2 === 0 ? '' : canonical(value.items[at - 1] as Value)}${canonical(item)}`)
+    .map(
+      (item, at) =>
+        `${at % 2 === 0 ? '' : unorderedText(value.items[at - 1] as Value)}${unorderedText(item)}`,
+    )
     .sort()
     .join();
 }
 
 const scan: Comparison = (expected, actual, args) => {
   if (args[1] === SMALL) return false;
-  if (!('items' in expected) || !('items' in actual)) return canonical(expected) === canonical(actual);
+  if (!('items' in expected) || !('items' in actual))
+    return unorderedText(expected) === unorderedText(actual);
   const [cursor, found] = expected.items;
   const [otherCursor, otherFound] = actual.items;
   // Only a scan that completes in one call finds the same elements on both servers.

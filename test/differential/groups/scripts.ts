@@ -2,7 +2,7 @@
  * Scripts and functions: conversion of values in both directions, libraries, errors and their positions, the
  * sandbox. Left out: intended differences (see README.md), and `error({})`, which crashes Redis 7.0.15.
  */
-import { canonical, type Value } from '../compare.ts';
+import { unorderedText, type Value } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
 /** Returns a Lua string literal for any bytes. */
@@ -774,7 +774,7 @@ export const group: Group = {
     fcall: equalIgnoringDigits,
     fcall_ro: equalIgnoringDigits,
     // In Redis, a hash table determines the order of libraries and functions.
-    'function|list': (one, other) => canonical(one) === canonical(other),
+    'function|list': (one, other) => unorderedText(one) === unorderedText(other),
     // Because that order differs, the two servers can report different names when several functions already
     // exist.
     'function|load': (one, other) => taken(one) === taken(other),

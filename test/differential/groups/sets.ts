@@ -1,7 +1,7 @@
 /**
  * Sets of small integers or of a few names. Occasionally a set has the size at which its encoding changes.
  */
-import { canonical, type Comparison } from '../compare.ts';
+import { unorderedText, type Comparison } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
 function member(source: Source): string {
@@ -57,16 +57,17 @@ function pop(source: Source): string[] {
 }
 
 const unorderedUnlessIntegers: Comparison = (expected, actual, args) =>
-  args[1] !== INTEGERS && canonical(expected) === canonical(actual);
+  args[1] !== INTEGERS && unorderedText(expected) === unorderedText(actual);
 
 const scan: Comparison = (expected, actual, args) => {
   if (args[1] === INTEGERS) return false;
-  if (!('items' in expected) || !('items' in actual)) return canonical(expected) === canonical(actual);
+  if (!('items' in expected) || !('items' in actual))
+    return unorderedText(expected) === unorderedText(actual);
   // Only a scan that completes in one call finds the same elements on both servers.
   const whole = [expected, actual].every(
     ({ items: [cursor] }) => cursor && 'text' in cursor && cursor.text === '0',
   );
-  return !whole || canonical(expected) === canonical(actual);
+  return !whole || unorderedText(expected) === unorderedText(actual);
 };
 
 const combined = ['SINTER', 'SUNION', 'SDIFF'];

@@ -1,5 +1,5 @@
 /** SORT over lists, sets and sorted sets, by the values of other keys. */
-import { canonical } from '../compare.ts';
+import { unorderedText } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
 /** Few elements, so that the keys of the patterns exist. */
@@ -140,6 +140,6 @@ export const group: Group = {
   ],
   compare: {
     sort_ro: (expected, actual, args) =>
-      canonical(expected) === canonical(actual) && /^z?set_/.test(args[1] ?? ''),
+      unorderedText(expected) === unorderedText(actual) && /^z?set_/.test(args[1] ?? ''),
   },
 };

@@ -1,5 +1,5 @@
 /** Sorted sets. */
-import { canonical, type Comparison, type Value } from '../compare.ts';
+import { unorderedText, type Comparison, type Value } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
 /**
@@ -196,15 +196,15 @@ function several(source: Source): string[] {
 const scan: Comparison = (expected, actual) => scanned(expected) === scanned(actual);
 
 function scanned(value: Value): string {
-  if (!('items' in value) || value.items.length !== 2) return canonical(value);
+  if (!('items' in value) || value.items.length !== 2) return unorderedText(value);
   const [cursor, found] = value.items as [Value, Value];
-  if (!('items' in found)) return canonical(value);
+  if (!('items' in found)) return unorderedText(value);
   const texts = found.items.map((item, at) => {
     const text = 'text' in item ? item.text : '';
     return at % 2 === 0 ? text : String(Number(text.replace('inf', 'Infinity')));
   });
   const pairs = texts.flatMap((text, at) => (at % 2 === 0 ? [`${text} ${texts[at + 1]}`] : []));
-  return `${canonical(cursor)} ${found.type} ${pairs.sort().join()}`;
+  return `${unorderedText(cursor)} ${found.type} ${pairs.sort().join()}`;
 }
 
 export const group: Group = {

@@ -254,12 +254,12 @@ export class Machine implements Subject, Process {
   reportHealth(other: Machine, delayMs: number = this.#world.random.between(0.2, 2)): void {
     const { schedule, network } = this.#world;
     if (this.driver === null || network.isCut(this.id, other.id)) return;
-    const condition = this.driver.condition();
+    const report = this.driver.encodedReport();
     const applied = this.driver.stuck?.reason === 'diverged' ? 0 : this.driver.store.appliedIndex;
     schedule.after(delayMs, other, () => {
       if (other.driver === null) return;
       other.crashSource?.onReport(this.id, applied);
-      other.driver.onCondition(this.id, condition);
+      other.driver.onHealthReport(this.id, report);
     });
   }
 

@@ -57,8 +57,8 @@ export class LeaseOracle {
   }
 
   get #hasNoFaults(): boolean {
-    const { faults, trouble, outage, hasDisaster } = this.#world.plan;
-    return faults.length === 0 && trouble === 0 && outage === null && !hasDisaster;
+    const { faults, rpcFaultRate, outage, hasDisaster } = this.#world.plan;
+    return faults.length === 0 && rpcFaultRate === 0 && outage === null && !hasDisaster;
   }
 
   // --- What clients learn ----------------------------------------------------------------------------------

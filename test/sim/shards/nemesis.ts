@@ -80,7 +80,7 @@ export class Nemesis {
     const world = this.#world;
     const { random, plan } = world;
     this.#isActive = true;
-    world.network.trouble = plan.trouble;
+    world.network.rpcFaultRate = plan.rpcFaultRate;
     while (!world.faultsStopped) {
       await world.time.sleep(random.spread(20, 0.6 * plan.faultPhaseMs));
       if (plan.faults.length > 0) this.#inject(random.pick(plan.faults), random.pick(world.groups));
@@ -90,7 +90,7 @@ export class Nemesis {
   /** Ends the faults that do not end automatically. */
   async heal(): Promise<void> {
     const world = this.#world;
-    world.network.trouble = 0;
+    world.network.rpcFaultRate = 0;
     world.disturb(800);
     for (const group of world.groups)
       group.clockOffsetMs = Math.max(...world.groups.map((each) => each.clockOffsetMs));

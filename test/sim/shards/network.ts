@@ -6,7 +6,7 @@ import type { World } from './world.ts';
 
 export class Network {
   /** The fraction of requests and responses that are affected by a fault. */
-  trouble = 0;
+  rpcFaultRate = 0;
   /** Shards that cannot reach any other shard. */
   readonly cut: Set<Group> = new Set();
   /** Shards whose requests and responses are silently dropped, so that only a timeout ends the wait. */
@@ -20,9 +20,9 @@ export class Network {
   send(from: SimNode, url: string, rpc: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     const head = Buffer.from(rpc.subarray(0, 100));
     // Forwarded client writes are never duplicated: nodes do not retry them, and neither does HTTP.
-    const mayDouble = this.trouble > 0 && !head.includes('"forward"');
+    const mayDouble = this.rpcFaultRate > 0 && !head.includes('"forward"');
     const world = this.#world;
-    // A recovery sends so few RPCs that `trouble` alone would rarely delay one, so deliver extra late
+    // A recovery sends so few RPCs that `rpcFaultRate` alone would rarely delay one, so deliver extra late
     // duplicates.
     if (
       world.plan.hasDisaster &&
@@ -54,7 +54,7 @@ export class Network {
       group !== from.group && (set.has(group) || set.has(from.group));
     const isCut = (): boolean => parts(this.cut);
     const responses = ({ isAlive, isOld }: SimNode): boolean => isAlive && !(isOld && needsShards);
-    const goesWrong = (): boolean => this.trouble > 0 && random.chance(this.trouble);
+    const goesWrong = (): boolean => this.rpcFaultRate > 0 && random.chance(this.rpcFaultRate);
     const lateMs = (): number => random.spread(5, 800);
     const travel = (arrive: () => void): void =>
       void time.after(goesWrong() ? lateMs() : world.delay(), arrive);

@@ -8,7 +8,7 @@ const SEEDS_MAX = 300;
 const PLAIN: Partial<Plan> = {
   shards: 2,
   nodes: 2,
-  trouble: 0,
+  rpcFaultRate: 0,
   hasLongValues: false,
   orders: ['move'],
   faults: [],
@@ -38,7 +38,7 @@ test('during a recovery, a subscriber either receives every message or is discon
     faults: [],
     outage: null,
     isUpgraded: false,
-    trouble: 0.04,
+    rpcFaultRate: 0.04,
     actions: ['named', 'publish'],
   };
   for (let seed = 1; seed <= 20; seed++)

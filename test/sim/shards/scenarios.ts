@@ -23,7 +23,12 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     ...around('release'),
     'response lost',
   ],
-  ['late-take', { faults: ['depose'], steps: ['take'], trouble: 0.04 }, ...around('take'), 'RPC duplicated'],
+  [
+    'late-take',
+    { faults: ['depose'], steps: ['take'], rpcFaultRate: 0.04 },
+    ...around('take'),
+    'RPC duplicated',
+  ],
   [
     'late-accept-after-drop',
     { faults: ['cancel'], steps: ['close', 'release'] },
@@ -170,7 +175,7 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
   ['leases-without-faults', { hasLocks: true, actions: [] }, 'copy of a lease ended', 'lock expiries'],
   [
     'leases-ahead-of-the-target',
-    { hasLocks: true, actions: [], shards: 3, trouble: 0.04 },
+    { hasLocks: true, actions: [], shards: 3, rpcFaultRate: 0.04 },
     'lease carried by a migration',
   ],
   ['scripts-move', { actions: ['script'] }, 'eval after a move', 'evalsha after a move'],

@@ -86,7 +86,7 @@ export class TransactionOracle {
     const world = this.#world;
     world.time.after(msMax, () => {
       if (group.isGone || !group.witness.shard.transactions.prepared.has(id)) return;
-      if (world.faultFreeMs < msMax || world.network.trouble > 0) this.#watch(group, id, msMax);
+      if (world.faultFreeMs < msMax || world.network.rpcFaultRate > 0) this.#watch(group, id, msMax);
       else world.fail(`SL: without faults, ${id} locks slots of ${group.name} for ${msMax} ms`);
     });
   }

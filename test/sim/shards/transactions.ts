@@ -53,7 +53,7 @@ export function transactionPlan(seed: number): Partial<Plan> {
     nodes: 2,
     chunkBytes: random.pick([600, 50_000]),
     hasLongValues: false,
-    trouble: random.pick([0, 0, 0.01, 0.05]),
+    rpcFaultRate: random.pick([0, 0, 0.01, 0.05]),
     actions: company === 'bystanders' ? bystanders : [],
     orders: random.chance(0.5)
       ? []

@@ -61,7 +61,7 @@ export interface Plan {
   readonly nodes: number;
   readonly chunkBytes: number;
   readonly hasLongValues: boolean;
-  readonly trouble: number;
+  readonly rpcFaultRate: number;
   readonly actions: readonly Action[];
   /** The only command that the `churn` action sends, or null for any of its commands. */
   readonly churn: string | null;
@@ -106,7 +106,7 @@ function planOf(random: Random, fixed: Partial<Plan>): Plan {
     nodes: random.pick([2, 2, 2, 3]),
     chunkBytes: random.pick([200, 600, 2000, 50_000]),
     hasLongValues: random.chance(0.2),
-    trouble: random.pick([0, 0, 0.01, 0.04]),
+    rpcFaultRate: random.pick([0, 0, 0.01, 0.04]),
     actions: ['named', 'churn', ...some(ACTIONS, 0.6), ...some(RARE_ACTIONS, hasLocks ? 0 : 0.1)],
     churn: null,
     orders: ['move', 'move', ...some(ORDERS, 0.5).filter(fits)],

@@ -21,7 +21,7 @@ let prometheus: Prometheus;
 const cleanups: (() => Promise<void>)[] = [];
 
 const instanceOf = ({ httpPort }: NodeProcess): string => `127.0.0.1:${httpPort}`;
-const faultFileOf = ({ logFile }: NodeProcess, trouble: string): string => `${logFile}.${trouble}`;
+const faultFileOf = ({ logFile }: NodeProcess, fault: string): string => `${logFile}.${fault}`;
 const metricsOf = async (node: NodeProcess): Promise<string> =>
   (await fetch(`${urlOf(node)}/metrics`)).text();
 

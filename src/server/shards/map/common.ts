@@ -6,7 +6,7 @@
 import { DEFAULT_USER } from '../../../store/acl/rules.ts';
 import type { MetaTable } from '../../../store/replicated/meta.ts';
 import { sha1 } from '../../../store/scripts/sha1.ts';
-import type { Common } from '../../../store/migration/membership.ts';
+import type { CommonTablesDiff } from '../../../store/migration/membership.ts';
 import { COMMON_TABLES } from '../../../store/shard/shard.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import { viewOf } from './long-poll.ts';
@@ -70,7 +70,7 @@ export class CommonTables {
     if (common.commonVersion > common.from) await change(this.#node, { type: 'common', common });
   }
 
-  async #fetchDifference(): Promise<Common> {
+  async #fetchDifference(): Promise<CommonTablesDiff> {
     const known = this.#entries().map(([table, key, text]) => [table, key, sha1(text)] as const);
     return (await this.#remoteShards.ask(this.#first, { type: 'common', from: this.#version, known })).result;
   }
@@ -93,7 +93,7 @@ export class CommonTables {
   }
 
   /** Returns the difference between the caller's common tables and these. Runs only in the first shard. */
-  respond({ from, known }: RpcRequest<'common'>): Common {
+  respond({ from, known }: RpcRequest<'common'>): CommonTablesDiff {
     const { state, isFirst } = this.#node.store.shard;
     if (state === null || !isFirst)
       throw new ShardError(

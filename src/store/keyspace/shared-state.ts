@@ -3,7 +3,7 @@ import type { ScriptHistory } from './script-history.ts';
 import type { UsageClock } from './usage.ts';
 
 /** What the keyspaces of a store share. */
-export interface Common extends NotificationTargets {
+export interface SharedState extends NotificationTargets {
   /**
    * Number of writes since the beginning of the log, and the version of keys that the current write changes.
    * An entry's index would not do: a WATCH between two writes of one entry must notice that the second one

@@ -11,7 +11,7 @@ export const LINKED_BYTES_MAX = 4096;
 
 export type Params = Readonly<Record<string, string | undefined>>;
 
-export interface Place {
+export interface Route {
   readonly name: string;
   readonly params: Params;
 }
@@ -37,22 +37,22 @@ export function navigate(link: string, mode?: 'replace'): void {
 
 /** Changes some parameters of a page. Does nothing if the user has left it, as may be so after a request. */
 export function changeParams(name: string, changes: Params, mode?: 'replace'): void {
-  const place = currentPlace();
+  const place = currentRoute();
   if (place.name === name) navigate(linkTo(name, { ...place.params, ...changes }), mode);
 }
 
 /** Follows the URL, and selects its database. */
-export function usePlace(): Place {
-  const [place, setPlace] = useState(enter);
+export function useRoute(): Route {
+  const [place, setRoute] = useState(enter);
   useLayoutEffect(() => {
-    const follow = (): void => setPlace(enter());
+    const follow = (): void => setRoute(enter());
     addEventListener('hashchange', follow);
     return () => removeEventListener('hashchange', follow);
   }, []);
   return place;
 }
 
-function currentPlace(): Place {
+function currentRoute(): Route {
   const pairs = location.hash.matchAll(/[?&](\w+)=([^&]*)/g);
   return {
     name: /\w*/.exec(location.hash.slice(1))?.[0] ?? '',
@@ -60,8 +60,8 @@ function currentPlace(): Place {
   };
 }
 
-function enter(): Place {
-  const place = currentPlace();
+function enter(): Route {
+  const place = currentRoute();
   const { db = '' } = place.params;
   selected.database = /^\d{1,9}$/.test(db) ? Number(db) : 0;
   return place;
