@@ -56,7 +56,7 @@ fits, and [Size a node](memory.md#size-a-node) works through an example.
   [The limit rises](memory.md#the-data-limit) as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
 - If nodes share a machine, give each a \`--memory\`, so that the total fits in the machine. A node logs a warning if \`--memory\` exceeds the
   memory of its machine or container, because the system would kill it before it rejects any write.
-- After a few idle seconds, a node releases [most of the memory](memory.md#resident-memory) of deleted keys and of a bulk load. The [changes retained for watchers](limits.md#http-api) are kept.
+- After a few idle seconds, a node releases [most of the memory](memory.md#resident-memory) of deleted keys and of a bulk load. The [changes retained for watchers](limits.md#http-api) are released later.
 
 ### Node's heap flags
 
