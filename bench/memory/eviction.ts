@@ -60,7 +60,7 @@ class Cache {
   async resize(keys: number): Promise<void> {
     const { leader } = this.running;
     const missingBytes = (keys - (await this.size())) * VALUE.length;
-    const maxmemory = Number(await infoOf(leader, 'memory', 'maxmemory'));
+    const maxmemory = await infoOf(leader, 'memory', 'maxmemory');
     await ask(leader, 'CONFIG', 'SET', 'maxmemory', String(maxmemory + missingBytes));
   }
 
