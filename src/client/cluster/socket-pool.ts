@@ -49,10 +49,16 @@ export class SocketPool {
     const host = url.hostname.replace(/^\[|\]$/g, '');
     const port = Number(url.port || (isTls ? 443 : 80));
     const servername = tlsOptions?.servername ?? (net.isIP(host) === 0 ? host : undefined);
-    const identity = servername === undefined ? { checkServerIdentity: checkAddress } : { servername };
     this.#connectEvent = isTls ? 'secureConnect' : 'connect';
     this.connect = isTls
-      ? () => tls.connect({ ...tlsOptions, host, port, ...identity })
+      ? () =>
+          tls.connect({
+            checkServerIdentity: checkAddress,
+            ...tlsOptions,
+            host,
+            port,
+            ...(servername !== undefined && { servername }),
+          })
       : () => net.connect({ host, port });
   }
 

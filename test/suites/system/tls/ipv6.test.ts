@@ -13,6 +13,7 @@ const WRONG_NAME = 'ERR_TLS_CERT_ALTNAME_INVALID';
 test.for([
   [`IP:${HOST}`, {}, 'connected'],
   ['IP:::2', {}, WRONG_NAME],
+  ['IP:::2', { checkServerIdentity: () => undefined }, 'connected'],
   [`IP:${HOST}`, { servername: 'other' }, WRONG_NAME],
   [`IP:${HOST}`, { ca: [] }, 'DEPTH_ZERO_SELF_SIGNED_CERT'],
 ] satisfies [string, object, string][])(
