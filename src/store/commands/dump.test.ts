@@ -69,6 +69,9 @@ describe('RESTORE', () => {
       expect(new Harness(older).run('RESTORE', 'key', '0', dump)).toEqual(rejected);
       expect(new Harness(older).run('FUNCTION', 'RESTORE', sealed('', version))).toEqual(rejected);
       expect(tooNew(callOf(['RESTORE', 'key', '0', dump]), older)).toContain('needs version 11');
+      expect(tooNew(callOf(['FUNCTION', 'RESTORE', sealed('', version)]), older)).toContain(
+        'needs version 11',
+      );
       for (const corrupt of ['', `?${dump}`])
         expect(tooNew(callOf(['RESTORE', 'key', '0', corrupt]), older)).toBe(null);
     },

@@ -102,14 +102,14 @@ const runRestore: Run = (context, args, reply) => {
   reply.ok();
 };
 
-const newerDump: MinFormat = ([, , , dump = '']) => {
+export function minFormatOfDump(dump: string = ''): ReturnType<MinFormat> {
   const at = dump.length - FOOTER_BYTES;
   const version = dump.charCodeAt(at) + 256 * dump.charCodeAt(at + 1);
   if (version <= VERSION_FIELD_EXPIRY) return null;
   // Arbitrary bytes have an unknown version too, and must not make the library raise its log format.
   if (!isKnownVersion(version) && !isIntact(Buffer.from(dump, 'latin1'))) return null;
   return { format: formatForVersion(version), option: `a dump of version ${version}` };
-};
+}
 
 export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
   {
@@ -138,7 +138,7 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
     complexity: 'O(N) where N is the number of bytes, O(N * log N) for sorted sets and sets',
     minFormat: newerOf(
       optionSince(FORMAT_OF.newerCommands, (args) => (isJsonDump(args[3] ?? '') ? 'a JSON document' : null)),
-      newerDump,
+      (args) => minFormatOfDump(args[3]),
     ),
     jsonBytes: (args) => jsonExpansion(args[3] ?? ''),
     run: runRestore,
