@@ -3,6 +3,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
+import { VERSION } from '../../../../src/server/version.ts';
 import { RELEASES } from '../../../support/release.ts';
 import { canOperate, commandsUnder, HOSTS, Operator, PATIENTLY, STEP } from './operator.ts';
 
@@ -56,14 +57,14 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     await operator.at(HOSTS[1]).run('echo max-clients 777 >>/etc/kvorum/kvorum.conf');
 
     await operator.download();
-    await operator.type(`${unpack}; export PATH=$(echo $PWD/kvorum-0.8.*/bin):$PATH`);
+    await operator.type(`${unpack}; export PATH=$(echo $PWD/kvorum-${VERSION}-*/bin):$PATH`);
     await expectRejected(upgrade, /edited on the machine\s+- max-clients 777/);
     expect(operator.read('n3.conf')).toBe('leader-priority 0\n');
     await operator.type('echo max-clients 777 >cluster/operator/n2.conf');
   });
 
   test('rejects a truncated archive', async () => {
-    await operator.type('head -c 3000000 kvorum-0.8.*.tar.gz >half.tar.gz');
+    await operator.type(`head -c 3000000 kvorum-${VERSION}-*.tar.gz >half.tar.gz`);
     await expectRejected('kvorum apply --release half.tar.gz', 'the archive is incomplete');
   });
 
@@ -71,11 +72,11 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     expect(further).toEqual([]);
     const machine = operator.at(HOSTS[0]);
     await machine.run(`cat >/usr/local/bin/mv <<'END'\n${KILLING_MV}END\nchmod +x /usr/local/bin/mv`);
-    expect(await repeat('kvorum apply --release 0.8.0', /Killed/)).toBeGreaterThan(5);
+    expect(await repeat(`kvorum apply --release ${VERSION}`, /Killed/)).toBeGreaterThan(5);
     await machine.run('rm /usr/local/bin/mv');
-    await expectRelease('0.8.0');
+    await expectRelease(VERSION);
     for (const host of HOSTS)
-      expect(await operator.at(host).run('/opt/kvorum/bin/kvorum --version')).toBe('0.8.0\n');
+      expect(await operator.at(host).run('/opt/kvorum/bin/kvorum --version')).toBe(`${VERSION}\n`);
   });
 
   test('goes back until the upgrade is finalized', async () => {
@@ -84,7 +85,7 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     expect(await operator.type(upgrade)).toContain('run kvorum apply --finalize');
     await operator.type(finalize);
     await operator.updateClients();
-    await expectRelease('0.8.0');
+    await expectRelease(VERSION);
     await expectRejected('kvorum apply --release 0.7.0', 'is finalized');
   });
 
