@@ -50,7 +50,7 @@ export async function showMemory(prefix: string, flags: TopFlags): Promise<void>
     ...types.map((row) => [...cells(row), row.id]),
   ]);
   const empty = `no keys that this user may read${/[*?]/.test(prefix) ? '; the argument is a prefix, not a pattern' : ''}`;
-  const others = `other databases with keys: ${otherDatabases.join(', ')}; select one with --db`;
+  const others = `other databases with keys: ${otherDatabases.map((number) => `db${number}`).join(', ')}; select one with --db`;
   print(flags, result, [
     ...(total.count === 0 ? [empty] : lines),
     ...(otherDatabases.length === 0 ? [] : ['', others]),

@@ -172,7 +172,7 @@ describe('kvorum top', () => {
       otherDatabases: expect.arrayContaining([3]),
     });
     expect(await top('memory', '--db', '4', '--user', 'joe', '--password', 'secret')).toContain(
-      'other databases with keys: 2;',
+      'other databases with keys: db2;',
     );
   });
 
