@@ -35,9 +35,6 @@ const BUCKET_BYTES_MAX = 16 * 2 ** 20;
 /** What a name takes in a response, besides its text. */
 const NAME_OVERHEAD_BYTES = 16;
 
-/** These end the prefix of a name that is in no folder, such as `celery-task-meta-<id>`. */
-const WORD_SEPARATORS = '-_';
-
 const SCAN = callOf(['scan']).command;
 const [GET, DEL] = [callOf(['get']).command, callOf(['del']).command];
 
@@ -81,8 +78,7 @@ async function scanMemory(context: ScanContext, query: MemoryQuery): Promise<Mem
   const part = await scan(context, query, (entry) => {
     const bytes = context.store.databases.at(context.database).bytesOf(entry);
     const folder =
-      subfolderOf(entry.key, query.prefix, query.separators) ??
-      subfolderOf(entry.key, query.prefix, WORD_SEPARATORS);
+      subfolderOf(entry.key, query.prefix, query.separators) ?? wordPrefixOf(entry.key, query.prefix);
     if (folder !== null) prefixes.add(folder, null, 1, bytes);
     types.add(entry.type, null, 1, bytes);
   });
@@ -91,6 +87,12 @@ async function scanMemory(context: ScanContext, query: MemoryQuery): Promise<Mem
     .map(({ database }) => database)
     .filter((database) => database !== context.database && permits({ ...context, database }, SCAN, '0'));
   return { ...part, prefixes: prefixes.top(), types: types.top(), otherDatabases };
+}
+
+/** Returns the prefix of a name such as `celery-task-meta-<id>`. Ids would crowd out the real prefixes. */
+function wordPrefixOf(key: string, parent: string): string | null {
+  const prefix = subfolderOf(key, parent, '-_');
+  return prefix === null || /\d/.test(prefix.slice(parent.length)) ? null : prefix;
 }
 
 async function scanTree(context: ScanContext, query: TreeQuery): Promise<TreePart> {

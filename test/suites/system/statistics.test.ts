@@ -162,6 +162,7 @@ describe('kvorum top', () => {
         'SET celery-task-meta-1 1',
         'SET celery-task-meta-2 1',
         'SET my-app:1 1',
+        'SET c1a238e9-54b1 1',
         'SELECT 3',
         'SET {a} 1',
         'ACL SETUSER joe on >secret ~* +@all db=2,4',
