@@ -3,27 +3,17 @@
  * without Node and npm, and its checksum. Only its Node depends on the target, by default this machine.
  */
 import { hash } from 'node:crypto';
-import {
-  cpSync,
-  createWriteStream,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { pipeline } from 'node:stream/promises';
 import { parseArgs } from 'node:util';
-import { createGzip } from 'node:zlib';
 import manifest from '../package.json' with { type: 'json' };
 import { CommandError } from '../src/common/command-error.ts';
 import { type NodeFiles, nodeFor, OWN_TARGET } from './build/archive-node.ts';
 import { bundle } from './build/bundle.ts';
 import { install } from './build/installation.ts';
 import type { Component } from './build/licenses.ts';
-import { tarOf } from './build/tar.ts';
+import { writeTarball } from './build/tar.ts';
 
 const ROOT = resolve(import.meta.dirname, '..');
 
@@ -64,7 +54,7 @@ const staging = mkdtempSync(join(tmpdir(), 'kvorum-archive-'));
 try {
   await assemble(join(staging, name), nodeFor(target, staging));
   mkdirSync(out, { recursive: true });
-  await pipeline(tarOf(staging, name, [`${name}/libexec/node`]), createGzip(), createWriteStream(archive));
+  await writeTarball(archive, staging, name, [`${name}/libexec/node`]);
   writeFileSync(`${archive}.sha256`, `${hash('sha256', readFileSync(archive))}  ${name}.tar.gz\n`);
   console.log(archive);
 } catch (error) {

@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, matchesGlob } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { NODE_VERSION, nodeFor } from '../../../scripts/build/archive-node.ts';
-import { tarOf } from '../../../scripts/build/tar.ts';
+import { writeTarball } from '../../../scripts/build/tar.ts';
 import { temporaryDirectory } from '../../support/temporary.ts';
 
 test("the manual's pattern for the archive does not match the image of a release", () => {
@@ -21,24 +21,25 @@ test('the archive rejects a download of Node that has another hash', () => {
   expect(() => nodeFor('linux-arm64', folder)).toThrow('has the hash');
 });
 
-test('tar unpacks long paths from the archive, with modes that do not depend on the checkout', () => {
+test('tar unpacks long paths from the archive, with modes that do not depend on the checkout', async () => {
   const [source, target] = [temporaryDirectory(), temporaryDirectory()];
   const files = [
     ['top/binary', 'x'.repeat(512), 0o755],
     ['top/script', '#!/bin/sh', 0o755],
-    [`top/${'e'.repeat(96)}`, '', 0o644],
+    [`top/${'e'.repeat(120)}`, '', 0o644],
     [`top/${'d'.repeat(99)}/${'ß'.repeat(50)}`, 'x'.repeat(513), 0o644],
   ] as const;
   for (const [path, text] of files) {
     mkdirSync(dirname(join(source, path)), { recursive: true });
     writeFileSync(join(source, path), text, { mode: 0o600 });
   }
-  const input = Buffer.concat([...tarOf(source, 'top', ['top/binary'])]);
-  execFileSync('tar', ['-xpf', '-'], { cwd: target, input });
+  const file = join(source, 'top.tar.gz');
+  await writeTarball(file, source, 'top', ['top/binary']);
+  execFileSync('tar', ['-xpf', file], { cwd: target });
   for (const [path, text, mode] of files) {
     expect(readFileSync(join(target, path), 'utf8')).toBe(text);
     expect(statSync(join(target, path)).mode & 0o777).toBe(mode);
   }
-  writeFileSync(join(source, 'top', 'n'.repeat(101)), '');
-  expect(() => [...tarOf(source, 'top', [])]).toThrow('too long');
+  const listing = execFileSync('tar', ['--numeric-owner', '-tvf', file], { encoding: 'utf8' });
+  for (const line of listing.trim().split('\n')) expect(line).toMatch(/ 0[/ ]+0 /);
 });
