@@ -10,6 +10,7 @@
 #
 #   export COMPOSE_FILE=docker-compose.cluster.yml
 #   docker compose build
+#   docker compose exec n1 kvorum cluster transfer n3
 #   for node in n1 n2 n3; do docker compose up --wait --force-recreate $node || break; done
 #
 # The secrets below are for trying things out: all ports are published on 127.0.0.1 only. Set KVORUM_CLUSTER_SECRET and

@@ -18,6 +18,11 @@ pod_fields='{range .items[*]}{.metadata.name} {.metadata.uid} {.metadata.labels.
 pod_fields=$pod_fields'_{.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp} '
 pod_fields=$pod_fields'{.status.conditions[?(@.type=="PodScheduled")].message}{"\n"}{end}'
 
+# Whether the pod $name is the leader. Without permission to ask, no pod is.
+leads() {
+  kubectl "$@" exec "$name" -- kvorum status </dev/null 2>/dev/null | grep -Eq "(^| )$name(-[0-9a-f]+)? +leader "
+}
+
 # Rolls out the StatefulSet $set.
 roll_out() {
   deadline=$(($(date +%s) + timeout))
@@ -29,14 +34,14 @@ roll_out() {
     read -r namespace generation replicas observed available revision <<END
 $state
 END
-    ready=0 down='' next='' next_down=''
+    ready=0 down='' next='' after_next='' next_down=''
     while read -r name uid pod_revision condition unscheduled; do
       [ -n "$condition" ] || continue
       if [ "$condition" = _True ]; then ready=$((ready + 1)); else down="$down $name"; fi
       [ -z "$unscheduled" ] || down="$down (no machine for it, see docs/operations/kubernetes.md#placement: $unscheduled)"
       [ "$pod_revision" != "$revision" ] || continue
       case $condition in
-        _True) next="$name $uid" ;;
+        _True) after_next=$next next="$name $uid" ;;
         _ | _False | _Unknown) next_down="$name $uid" ;;
       esac
     done <<END
@@ -55,6 +60,9 @@ END
     elif [ -z "$next" ]; then
       echo "all $replicas pods of $set are up to date and ready"
       return
+    elif [ -n "$after_next" ] && name=${next% *} && leads "$@"; then
+      # The leader goes last, so that leadership moves once, and to an updated pod.
+      next=$after_next
     fi
 
     if [ -n "$next" ]; then

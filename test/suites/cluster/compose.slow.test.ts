@@ -70,6 +70,8 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
 
   test('containers can be recreated one at a time while the others keep running', () => {
     const containers = (): string[] => compose('ps', '--quiet').trim().split('\n');
+    // The second time, that node already leads.
+    for (const id of ['n2', 'n1']) compose('exec', '-T', id, 'kvorum', 'cluster', 'transfer', 'n3');
     for (const { id } of NODES) {
       const before = containers();
       compose('up', '--wait', '--force-recreate', id);

@@ -68,6 +68,27 @@ esac
   expect(await new Program('deploy/kubernetes/rollout.sh', [], { env }).ended).toMatchObject({ code, out });
 });
 
+test.each([
+  ['kvorum-2-5be0c27a', [1, 0, 2]],
+  ['kvorum-1', [2, 0, 1]],
+  ['kvorum-20', [2, 1, 0]],
+])('a rollout under the leader %s replaces the pods in the order %j', async (leader, order) => {
+  const directory = folder();
+  const stub = `#!/bin/sh
+cd '${directory}'
+case "$1 $2" in
+  'get statefulset') echo 'shop 1 3 _1 _3 new' ;;
+  'get pods') for pod in ${PODS.join(' ')}; do echo "$pod uid $(cat $pod || echo old) _True"; done ;;
+  'create --raw') cat >/dev/null; echo new >"$(basename "$(dirname "$3")")" ;;
+  exec*) echo '${leader}  leader  4  ok' ;;
+esac
+`;
+  writeFileSync(`${directory}/kubectl`, stub, { mode: 0o755 });
+  const env = { PATH: `${directory}:/usr/bin:/bin` };
+  const { out } = await new Program('deploy/kubernetes/rollout.sh', [], { env }).ended;
+  expect(out.match(/(?<=replacing kvorum-)\d/g)!.map(Number)).toEqual(order);
+});
+
 describe.runIf(CONTROL_PLANE_TOOLS.every(hasTool))('a Kubernetes rolling update', () => {
   beforeAll(async () => {
     plane = new ControlPlane();
