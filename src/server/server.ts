@@ -408,7 +408,7 @@ class Server {
       () => this.#stopFollowerWaits?.(),
       () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.transactions.drain(),
-      () => this.#handOverReplies(deadline),
+      () => this.#drainReplies(deadline),
       () => this.#shards?.stop(),
       () => this.#sender?.close(),
       () => this.#forwarder?.stop(),
@@ -447,7 +447,7 @@ class Server {
   }
 
   /** Waits until other nodes and HTTP clients have the replies that this node holds. */
-  async #handOverReplies(deadline: number): Promise<void> {
+  async #drainReplies(deadline: number): Promise<void> {
     await this.#replyStreams.drain(deadline);
     const unsentBytes = (): number => this.#transport?.unsentResponseBytes ?? 0;
     await Promise.all([

@@ -29,7 +29,7 @@ export interface ChannelServerOptions {
 
 /**
  * Only this end can see that the client's output is stuck, as when the network drops full-size packets. It
- * retires a silent channel, and ends it if the client is then heard on another. The client thereby learns
+ * retires a silent channel, and ends it if the client is then active on another. The client thereby learns
  * which of its requests have not started.
  */
 export class ChannelServer implements ChannelHandler {
@@ -58,10 +58,10 @@ export class ChannelServer implements ChannelHandler {
     return this.#channel.silentBeats === 0;
   }
 
-  /** Call once per link heartbeat interval. `isPeerHeard`: whether any channel of the client has input. */
-  beat(isPeerHeard: boolean): void {
+  /** Call once per link heartbeat interval. `isPeerActive`: whether any channel of the client has input. */
+  beat(isPeerActive: boolean): void {
     const channel = this.#channel;
-    if (isPeerHeard && channel.silentBeats > SILENT_BEATS_MAX && !this.#isEnding) {
+    if (isPeerActive && channel.silentBeats > SILENT_BEATS_MAX && !this.#isEnding) {
       this.#options.onStuck();
       void this.#end();
     }

@@ -186,9 +186,9 @@ export class Transport {
       if (beats < REMOVAL_BEATS) peer.beat(now);
       else this.#disconnect(peer);
     }
-    const heard = new Set<NodeId>();
-    for (const [channel, { id }] of this.#channels) if (channel.hasInput) heard.add(id);
-    for (const [channel, { id }] of this.#channels) channel.beat(heard.has(id));
+    const active = new Set<NodeId>();
+    for (const [channel, { id }] of this.#channels) if (channel.hasInput) active.add(id);
+    for (const [channel, { id }] of this.#channels) channel.beat(active.has(id));
     this.#forgetGuests();
   }
 

@@ -1,7 +1,7 @@
 /**
  * Paces the long replies that a proxy fetches for a connection: see `../routing/reply-fetcher.ts`. A reply is
- * fetched at once as soon as the rest of it fits into the memory for clients, because it is lost if the node
- * that holds it fails. Until then, it is fetched as fast as the client reads.
+ * fetched completely as soon as the rest of it fits into the memory for clients, because it is lost if the
+ * node that holds it fails. Until then, it is fetched as fast as the client reads.
  */
 import type { ReplyFetch, ReplySink } from '../engine/request.ts';
 import type { ReplyReservation } from '../reply-limit.ts';

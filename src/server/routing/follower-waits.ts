@@ -5,7 +5,7 @@
  * ```
  *   follower                                     leader
  *      │ ── update: additions, removals ──────────▶ │   one at a time, repeated until it succeeds
- *      │ ◀───────────────────── long poll: results ─ │   and probes, which the next request answers
+ *      │ ◀───────────────────── long poll: results ─ │   and probes, which the next request acknowledges
  *      │ ◀───────────── log: the pop and its ticket ─ │
  * ```
  *

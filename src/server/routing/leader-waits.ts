@@ -33,7 +33,9 @@ import {
 
 /** How long a poll is held if there is no result. */
 const POLL_MS = 500;
-/** A follower that takes longer to answer a probe gets its clients back. This limits the delay of a push. */
+/**
+ * A follower that takes longer to acknowledge a probe gets its clients back. This limits the delay of a push.
+ */
 const PROBE_HEARTBEATS = 3;
 /** So does a follower that has sent nothing for this long. Neither limit is needed for safety. */
 export const SILENCE_MS_MAX = 1500;
@@ -199,7 +201,7 @@ class WaitSession implements Follower {
       onTimeout: () => this.releaseAll(),
     });
     this.#endPollSoon = coalesced(clock, () => {
-      // Even if the response to an update has taken a probe, the follower needs a new poll to answer it.
+      // Even if the response to an update has taken a probe, the follower needs a new poll to acknowledge it.
       if (this.#hasUnsentResults || this.#probes.arePending) this.#endPoll?.();
     });
   }
@@ -213,7 +215,7 @@ class WaitSession implements Follower {
   }
 
   wasAliveAfter(arrival: number): boolean {
-    return this.#probes.answered >= arrival && this.isReachable;
+    return this.#probes.acknowledged >= arrival && this.isReachable;
   }
 
   probe(arrival: number, listener: () => void): boolean {

@@ -1,7 +1,7 @@
 /**
  * The leader's probes of one follower: see `engine/blocking/held-pushes.ts`. A probe travels as a result that
- * belongs to no wait. The follower answers it by confirming that result in its next request, which neither a
- * late nor a repeated request can do. Times are arrival numbers of `BlockedClients`.
+ * belongs to no wait. The follower acknowledges it by confirming that result in its next request, which
+ * neither a late nor a repeated request can do. Times are arrival numbers of `BlockedClients`.
  */
 import type { Clock } from '../clock.ts';
 
@@ -26,7 +26,7 @@ export interface ProbesOptions {
 
 export class Probes {
   /** The follower was alive after this arrival. */
-  answered = 0;
+  acknowledged = 0;
   readonly #options: ProbesOptions;
   readonly #pending: Probe[] = [];
   #unsent: Probe | null = null;
@@ -57,7 +57,7 @@ export class Probes {
       onTimeout();
       this.cancel();
     };
-    // After a stall of this node, timers fire before the answer is read.
+    // After a stall of this node, timers fire before the acknowledgement is read.
     const cancelTimer = clock.after(timeoutMs(), () => clock.soon(expire));
     const probe: Probe = { position: append(), arrival: lastArrival(), listeners: new Set(), cancelTimer };
     this.#pending.push(probe);
@@ -74,12 +74,15 @@ export class Probes {
   onConfirmed(count: number): void {
     while ((this.#pending[0]?.position ?? Infinity) <= count) {
       const probe = this.#pending.shift() as Probe;
-      this.answered = probe.arrival;
+      this.acknowledged = probe.arrival;
       this.#end(probe);
     }
   }
 
-  /** Ends the probes without an answer. Call only when no client of the follower can be served any more. */
+  /**
+   * Ends the probes without an acknowledgement. Call only when no client of the follower can be served any
+   * more.
+   */
   cancel(): void {
     this.#unsent = null;
     for (const probe of this.#pending.splice(0)) this.#end(probe);

@@ -26,7 +26,7 @@ export const REPLY_CHUNK_BYTES: number = 1024 * 1024;
 export const STREAM_IDLE_MS_MAX = 60_000;
 /** When memory is short, the reply to a write is dropped only if its client reads nothing for this long. */
 export const WRITE_STALL_MS = 60_000;
-/** Delay of a response that only postpones requests, because the forwarding node retries them at once. */
+/** Delay of a response that only postpones requests, because the forwarding node retries them immediately. */
 const RETRY_MS = 5;
 /**
  * `active`: like `keep`, and the client has not stalled, although nothing is fetched. A node treats an action

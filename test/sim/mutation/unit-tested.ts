@@ -60,10 +60,10 @@ export const UNIT_TESTED: readonly TestedMutation[] = [
   },
   {
     name: 'probe-after-push',
-    fault: 'the answer to a probe counts for pushes that arrived after it was sent',
+    fault: 'the acknowledgement of a probe counts for pushes that arrived after it was sent',
     file: 'server/routing/probes.ts',
-    find: 'this.answered = probe.arrival;',
-    replace: 'this.answered = probe.arrival = this.#options.lastArrival();',
+    find: 'this.acknowledged = probe.arrival;',
+    replace: 'this.acknowledged = probe.arrival = this.#options.lastArrival();',
     test: WAIT_PROTOCOL,
     title: 'still on its way',
   },

@@ -127,7 +127,7 @@ test('a proxy delivers the rest of a reply after the other shard has stalled', a
   expect(await text).toContain(`*10 *1 :0 ${VALUES} ${VALUES} :1 +OK`);
 });
 
-test('the leader of another shard hands over a reply before it stops', async () => {
+test('the leader of another shard delivers a reply before it stops', async () => {
   // This client reads nothing for as long as the restart takes.
   const socket = send(
     'CLIENT NO-EVICT ON',

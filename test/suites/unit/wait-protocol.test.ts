@@ -125,7 +125,7 @@ describe('in a healthy cluster', () => {
     expect(first).toEqual([1]);
   });
 
-  test('a follower that never answers a probe in time is still served', async () => {
+  test('a follower that never acknowledges a probe in time is still served', async () => {
     const { world, follower, block, run } = await start();
     follower.rpcDelayMs = 200;
     const worker = await block();
@@ -150,7 +150,7 @@ describe('nothing that is pushed after a follower has failed is popped for its c
     await block();
     await block(leader, 'BLMOVE new jobs LEFT LEFT 0');
     const survivor = await block(leader);
-    // The answer to this probe must not count for the next push.
+    // The acknowledgement of this probe must not count for the next push.
     await run('RPUSH source a', 'RPUSH jobs first');
     isolate();
     await run(push);
@@ -172,7 +172,7 @@ describe('nothing that is pushed after a follower has failed is popped for its c
     expect(survivor).toHaveLength(1);
   });
 
-  test('not even if its answer to an earlier probe is still on its way', async () => {
+  test('not even if its acknowledgement of an earlier probe is still on its way', async () => {
     const { world, leader, follower, block, run, stored } = await start();
     await block();
     await block();
@@ -224,7 +224,7 @@ describe('a consumer that is blocked at a follower', () => {
     const { world, leader, follower, block, isolate } = scene;
     const worker = await block(follower, line);
     send(leader, 'RPUSH jobs a');
-    await world.runUntil('the probe is answered', () => leader.driver!.heldRequests === 0, 100);
+    await world.runUntil('the probe is acknowledged', () => leader.driver!.heldRequests === 0, 100);
     isolate();
     await world.runUntil('the pop is applied', () => scene.waiting() === 0, 100);
     return { ...scene, worker };

@@ -109,11 +109,11 @@ export interface Waiting {
 
 /** A node with clients in this leader's queues. Times are numbers from {@link BlockedClients.nextArrival}. */
 export interface Follower {
-  /** Whether it has answered a probe that was sent after the arrival. */
+  /** Whether it has acknowledged a probe that was sent after the arrival. */
   wasAliveAfter(arrival: number): boolean;
   /**
-   * Calls `listener` once such a probe is answered, or the waits of the follower's clients are ended. Returns
-   * false instead if either has happened already.
+   * Calls `listener` once such a probe is acknowledged, or the waits of the follower's clients are ended.
+   * Returns false instead if either has happened already.
    */
   probe(arrival: number, listener: () => void): boolean;
 }

@@ -1,14 +1,14 @@
 /**
  * Keeps the leader from popping an element for a client whose node failed before the push.
  *
- * A follower's client joins an entry only if that follower has answered a *probe* which was sent after the
- * entry's pushes arrived, much as ReadIndex confirms a leader after a read has arrived. No clock is part of
- * that rule. So that the pop can still share the entry of its push, the push is held until the answer is
- * there, together with the later requests of its sender. Other requests overtake it.
+ * A follower's client joins an entry only if that follower has acknowledged a *probe* which was sent after
+ * the entry's pushes arrived, much as ReadIndex confirms a leader after a read has arrived. No clock is part
+ * of that rule. So that the pop can still share the entry of its push, the push is held until the
+ * acknowledgement is there, together with the later requests of its sender. Other requests overtake it.
  *
  * ```
- *   push ──serves a follower's client?──no──────────────────────────────────────────▶ batch
- *                    └─yes─▶ held ──probe answered, or follower's clients released──▶ batch
+ *   push ──serves a follower's client?──no──────────────────────────────────────────────▶ batch
+ *                    └─yes─▶ held ──probe acknowledged, or follower's clients released──▶ batch
  * ```
  *
  * A push keeps its arrival number, so it waits for each follower once at most. If the forecast was wrong, or
