@@ -38,12 +38,15 @@ afterAll(() => sharded.stop());
 async function expectReport(send: () => Promise<unknown>, command: string, name: string): Promise<void> {
   const stopped = async () => (await scrape(leader))['stopped_requests_total']!;
   const [before, logStart] = [await stopped(), shard.logOf(leader).length];
+  const operator = await connectTo(leader);
+  await operator.call('SLOWLOG', 'RESET');
   expect(await send()).toMatch(/stopped after 1000000 steps.*-step-limit/);
   expect(await stopped()).toBe(before + 1);
 
-  const slowLog = await (await connectTo(leader)).call<unknown[][]>('SLOWLOG', 'GET', '1');
-  const [, , , args, address, loggedName] = slowLog[0]!;
-  expect((args as string[]).join(' ').toUpperCase()).toContain(command);
+  // Any other command is in the slow log too if the system has preempted it.
+  const slowLog = await operator.call<unknown[][]>('SLOWLOG', 'GET');
+  const [, , , , address, loggedName] =
+    slowLog.find(([, , , args]) => (args as string[]).join(' ').toUpperCase().includes(command)) ?? [];
   expect([address, loggedName]).toEqual([expect.stringMatching(/^127\.0\.0\.1:\d+$/), name]);
 
   const logged = async () => {
