@@ -94,7 +94,7 @@ export class Clients {
     void this.#repeat(CALL_INTERVAL_MS, () => redis.get(key).then(receive, interrupt));
   }
 
-  /** Waits until every client has made progress. */
+  /** Waits until every client has made progress, and has no backlog that the next fault would prolong. */
   async advance(): Promise<void> {
     const before = this.#clients.map(({ verified }) => verified);
     const stalled = () => this.#clients.filter(({ verified }, at) => verified === before[at]);
@@ -102,6 +102,7 @@ export class Clients {
       const lines = stalled().map(({ key, lastError }) => `${key} (last error: ${lastError})`);
       throw new Error(`these clients make no progress:\n${lines.join('\n')}`);
     });
+    await this.released();
   }
 
   /** Waits until every worker, subscriber and cache that is behind has been served or disconnected. */
