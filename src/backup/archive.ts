@@ -24,13 +24,15 @@ import {
   type Skip,
 } from './catalogue.ts';
 import { type ClockReading, isAhead, nameOfReading } from './clock-readings.ts';
-import { BackupError, ColdStorageError, NO_BACKUPS } from './errors.ts';
+import { BackupError, ColdStorageError, NO_BACKUPS, OutageError } from './errors.ts';
 import { fieldsOf, FileCheck, isCount, type ByteStream } from './file.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
 import type { BackupTarget } from './target.ts';
 
 const NOTE = 'writer.json';
 const NOTE_BYTES_MAX = 128 * 1024;
+/** An unfinished file that has not changed for this long counts as abandoned by its writer. */
+const ABANDONED_MS = 3_600_000;
 export const CLUSTER_ID: RegExp = /^[0-9a-f]{32}$/;
 
 /** The content of `writer.json`. Times are Unix times in ms, and 0 means never. */
@@ -43,6 +45,8 @@ export interface WriterStatus extends Mark {
   readonly backupTime: number;
   /** The time by the clocks up to which a restore has this shard's writes. Missing before release 0.6.0. */
   readonly completeUntil?: number;
+  /** The time of the newest backup that was removed for space. Missing before release 0.9.0. */
+  readonly removedBackupTime?: number;
   /** Which shard this archive holds. Set only in a cluster of several shards. */
   readonly shard?: ShardPart | undefined;
 }
@@ -131,10 +135,31 @@ export class Archive {
    * need.
    */
   async prune(catalogue: Catalogue, keep: number): Promise<void> {
-    for (const file of catalogue.outdated(keep)) await this.#target.remove(this.#folder + nameOf(file));
+    for (const file of catalogue.outdated(keep)) await this.remove(file);
     for (const reading of catalogue.outdatedReadings(keep))
       await this.#target.remove(this.#folder + nameOfReading(reading));
-    await this.#target.tidy(this.#folder);
+    await this.tidy();
+  }
+
+  remove(file: ArchiveFile): Promise<void> {
+    return this.#target.remove(this.#folder + nameOf(file));
+  }
+
+  /** Removes the unfinished files that killed writers have left. */
+  tidy(idleMs: number = ABANDONED_MS): Promise<void> {
+    return this.#target.tidy(this.#folder, idleMs);
+  }
+
+  /** Whether a file can be read to its end, with the right checksums. */
+  async isIntact(file: ArchiveFile): Promise<boolean> {
+    const check = new FileCheck(this.pathOf(file), file.kind);
+    try {
+      for await (const piece of await this.read(file)) check.push(piece);
+      return check.finish().last === file.last;
+    } catch (error) {
+      if (error instanceof OutageError) throw error;
+      return false;
+    }
   }
 
   /** Reads `writer.json`. Returns `null` if it is missing, corrupt or in cold storage. */
@@ -148,7 +173,8 @@ export class Archive {
       json = Buffer.concat([json, piece]);
       if (json.length > NOTE_BYTES_MAX) return null;
     }
-    const { node, writtenAt, everyMs, backupTime, last, time, completeUntil, shard } = fieldsOf(json);
+    const { node, writtenAt, everyMs, backupTime, last, time, completeUntil, removedBackupTime, shard } =
+      fieldsOf(json);
     const part = partIn(shard);
     if (typeof node !== 'string' || !isCount(writtenAt) || !isCount(everyMs)) return null;
     if (!isCount(backupTime) || !isCount(last) || !isCount(time)) return null;
@@ -160,6 +186,7 @@ export class Archive {
       last,
       time,
       ...(isCount(completeUntil) && { completeUntil }),
+      ...(isCount(removedBackupTime) && { removedBackupTime }),
       ...(part && { shard: part }),
     };
   }

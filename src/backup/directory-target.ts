@@ -6,9 +6,6 @@ import { nullIfMissing } from '../wal/errors.ts';
 import type { ByteStream } from './file.ts';
 import type { BackupTarget } from './target.ts';
 
-/** An unfinished file that has not changed for this long counts as abandoned by its writer. */
-const ABANDONED_MS = 3_600_000;
-
 export class DirectoryTarget implements BackupTarget {
   readonly overwriteIntervalMs: number = 0;
   readonly #root: string;
@@ -38,11 +35,11 @@ export class DirectoryTarget implements BackupTarget {
     return rm(this.pathOf(name), { force: true });
   }
 
-  async tidy(folder: string): Promise<void> {
+  async tidy(folder: string, idleMs: number): Promise<void> {
     for (const name of await this.list(folder)) {
       if (!name.endsWith('.part')) continue;
       const found = await stat(this.pathOf(folder + name)).catch(nullIfMissing);
-      if (found !== null && Date.now() - found.mtimeMs > ABANDONED_MS) await this.remove(folder + name);
+      if (found !== null && Date.now() - found.mtimeMs > idleMs) await this.remove(folder + name);
     }
   }
 

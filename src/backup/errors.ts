@@ -9,6 +9,9 @@ export const NO_BACKUPS = 'holds no scheduled backups';
 /** The target did not respond, even to retries. That says nothing about the file. */
 export class OutageError extends BackupError {}
 
+/** The bucket has no space left, or has reached its quota. */
+export class BucketFullError extends BackupError {}
+
 /** The file exists, but its storage class does not allow reading it. */
 export class ColdStorageError extends BackupError {}
 

@@ -15,8 +15,8 @@ export interface BackupTarget {
   write(name: string, content: ByteStream): Promise<void>;
   /** A missing file is not an error. */
   remove(name: string): Promise<void>;
-  /** Removes the unfinished files that killed writers have left in a folder. */
-  tidy(folder: string): Promise<void>;
+  /** Removes the unfinished files in a folder that have not changed for `idleMs`. */
+  tidy(folder: string, idleMs: number): Promise<void>;
   /**
    * Whether removed and overwritten files keep using space indefinitely, as old versions; `null` if unknown.
    */

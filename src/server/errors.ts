@@ -103,7 +103,7 @@ export const ERRORS = {
   diskFull: {
     code: 'OOM',
     message:
-      'the disk of the leader is nearly full, or those of too many followers are; free disk space, or delete keys; if DEL is rejected too, only FLUSHDB and FLUSHALL still fit',
+      'the disk of the leader is nearly full, or those of too many followers are; kvorum status shows what fills it, and how much to free',
     reason: 'disk_full',
   },
   outOfMemory: {

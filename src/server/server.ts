@@ -83,6 +83,7 @@ import { DEAD_CHECK_MS, DeadMembers } from './cluster/dead-members.ts';
 import { addDoctorRoute } from './http/doctor-route.ts';
 import { WebConsole } from './console/console.ts';
 import { Metrics } from './metrics/metrics.ts';
+import { watchDiskUsage } from './health/disk-usage.ts';
 import { downShards } from './health/other-shards.ts';
 import { Notes } from './health/notes.ts';
 import { clientsMax, httpConnectionsMax, openFilesMax } from './open-files.ts';
@@ -368,8 +369,12 @@ class Server {
       remoteShards: shards.remoteShards,
       store,
       wal,
+      notes,
       logger: this.#logger,
     });
+    const backupDir = (): string | null => (this.#backups.areOnDataDisk ? this.#config.backupTo : null);
+    const diskUsers = { dataDir, clusterId: wal.identity.clusterId, backupDir };
+    this.#timers.push(watchDiskUsage(driver.diskSpace, diskUsers, systemClock));
     if (this.#port !== null) this.#console.attach({ driver, store, port: this.#port, memoryBytes });
     void this.#ownUrl.check(driver).catch(this.#onFatal);
     const dead = new DeadMembers(driver, this.#config, this.#logger);
@@ -652,7 +657,7 @@ class Server {
       waiting,
       rpcBytesMax: 2 * forwardedBytesMax(maxRequestBytes),
     });
-    addDoctorRoute(this.#http, membership, this.#config, tls);
+    addDoctorRoute(this.#http, membership, { config: this.#config, tls, backups: this.#backups });
     this.#console.addRoutes(this.#http, {
       ...forUsers,
       turns: longResponses.turns,

@@ -196,6 +196,8 @@ export interface BackupStatus {
   readonly problem: string | null;
   /** Describes backups in the target that are newer than those from which the cluster was restored. */
   readonly newer: string | null;
+  /** Describes backups that were removed early, for space. Older releases do not report it. */
+  readonly shortened?: string | null;
 }
 
 /** A current problem, see `alarms.ts`. */

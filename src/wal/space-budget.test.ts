@@ -86,3 +86,12 @@ test('the snapshot of an emptied store does not compete with a new segment, and 
   budget.endSnapshot(reservation, true);
   expect(await isDue()).toBe(true);
 });
+
+test('backups give way before the log of slow followers', async () => {
+  const { disk, budget } = setUp(1400);
+  disk.covered = 500;
+  budget.reclaim = async (bytes) => void (disk.free += 100 + bytes);
+  await budget.measure(0);
+  await budget.measure(50);
+  expect([budget.freeBytes, disk.covered]).toEqual([1550, 500]);
+});

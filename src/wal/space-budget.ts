@@ -6,7 +6,8 @@
  *
  * 1. A snapshot is due when it would free more than the spare space.
  * 2. While it is written, the log may use only a part of the spare space, in step with its progress.
- * 3. When less than a segment is spare, everything that the last snapshot covers is released.
+ * 3. When less than a segment is spare, backups on the same disk give way. If that is not enough, everything
+ *    that the last snapshot covers is released.
  * 4. If not even the snapshot of an emptied store fits, it gets the space of the log's next segment.
  */
 import { asIndex } from '../raft/types.ts';
@@ -53,6 +54,8 @@ export class SpaceBudget {
   unmeasuredBytes = 0;
   /** Whether a snapshot should start now, to free space. */
   isSnapshotDue = false;
+  /** Asks the backups for this much spare space. */
+  reclaim: ((bytes: number) => Promise<void>) | null = null;
   readonly minimumBytes: number;
   /** The free space that the next snapshot needs, with the margin. */
   neededBytes: number;
@@ -86,6 +89,10 @@ export class SpaceBudget {
   async measure(incoming: number): Promise<void> {
     const { wal, release } = this.#options;
     await this.#readFreeBytes();
+    if (this.reclaim !== null && this.spareBytes - incoming < wal.segmentBytes) {
+      await this.reclaim(incoming);
+      await this.#readFreeBytes();
+    }
     if (this.#reservation === null && this.spareBytes - incoming < wal.segmentBytes) {
       await release();
       await this.#readFreeBytes();

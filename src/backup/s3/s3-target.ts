@@ -11,13 +11,15 @@ import {
   S3ServiceException,
 } from '@aws-sdk/client-s3';
 import { Chunks } from '../../store/encoding/chunks.ts';
-import { BackupError, ColdStorageError, messageOf, OutageError } from '../errors.ts';
+import { BackupError, BucketFullError, ColdStorageError, messageOf, OutageError } from '../errors.ts';
 import { bufferOf, type ByteStream } from '../file.ts';
 import type { Environment, BackupTarget } from '../target.ts';
 import { newClient } from './client.ts';
 import { Download } from './download.ts';
 import { isTransient, Retries, RETRY_DELAYS_MS } from './retries.ts';
 
+/** S3 itself has no such error, so each compatible server names its own. */
+const FULL_BUCKET = /QuotaExceeded|StorageFull|InsufficientStorage/;
 /**
  * Larger files are uploaded in parts of this size. S3 allows 10,000 parts, which makes 156 GiB. The size is
  * fixed, because some servers require all parts to be equally large.
@@ -211,6 +213,8 @@ export class S3Target implements BackupTarget {
         throw new ColdStorageError(`${message}; restore the object from cold storage first`, {
           cause: error,
         });
+      if (error instanceof S3ServiceException && FULL_BUCKET.test(error.name))
+        throw new BucketFullError(message, { cause: error });
       throw new (isTransient(error) ? OutageError : BackupError)(message, { cause: error });
     }
   }

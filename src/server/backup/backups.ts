@@ -1,7 +1,8 @@
 /** Wires up a node's backups: on-demand copies for clients, and the scheduled backups of `--backup-to`. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { BackupError } from '../../backup/errors.ts';
-import { openTarget } from '../../backup/location.ts';
+import { isUrl, openTarget } from '../../backup/location.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -11,16 +12,21 @@ import { systemClock } from '../clock.ts';
 import type { Config } from '../config/config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { upToDate as readRound } from '../engine/read-round.ts';
+import type { Notes } from '../health/notes.ts';
 import { routeInternal, type Router } from '../routing/router.ts';
 import type { RemoteShards } from '../shards/map/remote-shards.ts';
 import { orNull } from '../shards/node.ts';
 import type { BackupStatus } from '../status.ts';
 import { ConfigError } from '../config/values.ts';
 import { Copies } from './copies.ts';
+import type { ArchiveSpace, Retention } from './retention.ts';
 import { BackupSchedule } from './schedule.ts';
+import { SharedDisk } from './shared-disk.ts';
 
 /** A shard that hangs must not delay a round by more than the shortest `--backup-log-every`. */
 const TIMESTAMP_WAIT_MS = 1000;
+/** How long the log waits for old backups to be removed. It must not seem stuck. */
+const RECLAIM_WAIT_MS = 250;
 
 /** Asks the other shards that a restore needs: the first one, and those with slots. */
 function timestampsOf(remoteShards: RemoteShards, first: string | undefined): Promise<number[]> {
@@ -38,6 +44,8 @@ export class Backups {
   #target: BackupTarget | null = null;
   #copies: Copies | null = null;
   #schedule: BackupSchedule | null = null;
+  #disk: SharedDisk | null = null;
+  #isReclaiming = false;
 
   /** Validates the target's settings without contacting it. Rejects with a `ConfigError`. */
   async prepare({ backupTo }: Config): Promise<void> {
@@ -56,6 +64,7 @@ export class Backups {
     remoteShards: RemoteShards;
     store: StateMachine;
     wal: Wal;
+    notes: Notes;
     logger: Logger;
   }): void {
     const { driver, router, store, wal } = parts;
@@ -71,8 +80,13 @@ export class Backups {
     });
     driver.pacer.isHeld = this.#copies.holdsEntries;
     if (this.#target === null) return;
+    const { dataDir, backupTo } = parts.config;
+    const { budget } = driver.diskSpace;
+    if (backupTo !== null && !isUrl(backupTo))
+      this.#disk = new SharedDisk({ dataDir, backupDir: backupTo, budget, segmentBytes: wal.segmentBytes });
     this.#schedule = new BackupSchedule({
       ...parts,
+      disk: this.#disk,
       logger: parts.logger.child({ topic: 'backup' }),
       target: this.#target,
       copies: this.#copies,
@@ -82,7 +96,27 @@ export class Backups {
       upToDate,
       shard: () => partOf(store),
     });
+    const { retention } = this.#schedule;
+    budget.reclaim = (bytes) => this.#reclaim(retention, bytes);
     this.#schedule.start();
+  }
+
+  async #reclaim(retention: Retention, bytes: number): Promise<void> {
+    if (!this.areOnDataDisk || this.#isReclaiming) return;
+    this.#isReclaiming = true;
+    const removal = retention
+      .makeRoom({ bytes, mayTruncateLog: true })
+      .then(() => (this.#isReclaiming = false));
+    await Promise.race([removal, sleep(RECLAIM_WAIT_MS, undefined, { ref: false })]);
+  }
+
+  get areOnDataDisk(): boolean {
+    return this.#disk?.isShared === true;
+  }
+
+  /** Resolves to null unless the archive is on the data's file system, and can be read. */
+  async space(): Promise<ArchiveSpace | null> {
+    return (await this.#schedule?.retention.space().catch(() => null)) ?? null;
   }
 
   /** `null` until `start` has been called. */

@@ -4,12 +4,13 @@
  * different entries. Appending to its archive would mix both histories into a state that never existed.
  */
 import type { Archive } from '../../backup/archive.ts';
-import type { Catalogue, ArchiveFile } from '../../backup/catalogue.ts';
+import { type Catalogue, type ArchiveFile, nameOf } from '../../backup/catalogue.ts';
 import { messageOf, OutageError } from '../../backup/errors.ts';
 import { readEntries, timeOfEntries } from '../../backup/log-file.ts';
 import { asIndex, type Entry, EntryType } from '../../raft/types.ts';
 import type { Wal } from '../../wal/wal.ts';
 import type { Driver } from '../engine/driver.ts';
+import type { Notes } from '../health/notes.ts';
 
 /**
  * The most entries compared at the end of a file. Batches carry a timestamp, so one batch reveals a
@@ -20,6 +21,7 @@ const COMPARED_ENTRIES = 8;
 interface Own {
   readonly driver: Pick<Driver, 'store' | 'durableIndex'>;
   readonly wal: Pick<Wal, 'firstIndex' | 'read'>;
+  readonly notes: Pick<Notes, 'divergedBackup'>;
 }
 
 /**
@@ -28,13 +30,20 @@ interface Own {
 export type History = 'same' | 'other' | { readonly unreadable: string };
 
 /**
- * Compares the newest archive files with this node's log. The caller must run a ReadIndex round after listing
- * the archive. Compacted entries cannot be compared; the archive then continues with a new backup, after a
- * gap.
+ * Compares the newest archive files with this node's log. An archive that is ahead of this node counts as
+ * `other`, so that result is certain only if a ReadIndex round has followed the listing. Compacted entries
+ * cannot be compared. Unless they were found to differ before, the archive continues with a new backup, after
+ * a gap.
  */
 export async function compareHistory(archive: Archive, catalogue: Catalogue, own: Own): Promise<History> {
   const [backup, log] = [catalogue.backups.at(-1), catalogue.logs.at(-1)];
-  if (Math.max(catalogue.last, backup?.last ?? 0) > own.driver.store.appliedIndex) return 'other';
+  const { last } = catalogue.end;
+  if (last > Math.max(own.driver.store.appliedIndex, own.driver.durableIndex)) return 'other';
+  if (
+    last < own.wal.firstIndex &&
+    catalogue.backups.some((each) => nameOf(each) === own.notes.divergedBackup)
+  )
+    return 'other';
   if (backup !== undefined && timeOfEntries(await localTailOf(backup, own)) > backup.time) return 'other';
   if (log === undefined) return 'same';
   const ours = await localTailOf(log, own);

@@ -1,7 +1,7 @@
 /**
  * Runs the backup schedule round by round on a real directory, and restores from the files that it writes.
  */
-import { copyFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
@@ -15,6 +15,7 @@ import { asGroupId, asIndex, asNodeId, asTerm, type Entry, EntryType } from '../
 import { BatchEncoder, encodeSkip } from '../../store/encoding/batch.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { systemClock } from '../clock.ts';
+import { allocatedBytes } from '../health/disk-usage.ts';
 import type { SkipRecord } from '../rescue/skip-records.ts';
 import { Copies } from './copies.ts';
 import { BackupSchedule } from './schedule.ts';
@@ -52,8 +53,31 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
   const upToDate = (): Promise<boolean> => Promise.resolve(driver.leading);
   const target = new DirectoryTarget(root);
   const warnings: string[] = [];
+  const config = { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000, requireBackupMarker };
+  const archived = () => readdirSync(folder).filter((name) => /\.(backup|log)$/.test(name));
+  /**
+   * With `files`, the data's disk has spare space for that many archived files, each of which takes a block.
+   */
+  const disk = {
+    files: null as number | null,
+    marginBytes: 0,
+    snapshotBytes: Infinity,
+    detect: async () => {},
+    async room() {
+      if (disk.files === null) return null;
+      const blockBytes = await allocatedBytes(join(folder, 'writer.json'));
+      return {
+        spareBytes: (disk.files - archived().length) * blockBytes,
+        reserveBytes: 0,
+        negligibleBytes: 0,
+      };
+    },
+  };
+  const notes = { divergedBackup: undefined as string | undefined };
   const schedule = new BackupSchedule({
-    config: { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000, requireBackupMarker },
+    config,
+    disk,
+    notes,
     target,
     copies: new Copies({
       store,
@@ -85,6 +109,10 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
   return {
     root,
     folder,
+    config,
+    disk,
+    notes,
+    archived,
     clocks,
     target,
     driver,
@@ -431,4 +459,95 @@ test('a follower takes over archiving before the leader does when writer.json is
   expect(choice.choose(renewed, 230, true)).toBe('wait');
   expect(choice.choose(renewed, 230, false)).toBe('claim');
   expect(choice.choose({ ...note, node: 'n2' }, 240, false)).toBe('write');
+});
+
+/** Returns a node with backups at 10, 110 and 210 s, and five log files. */
+async function withThreeBackups() {
+  const one = node();
+  one.config.backupKeep = 5;
+  await one.live(10, 110, 210, 220, 230, 240);
+  return one;
+}
+
+const FOR_DATA = { bytes: 0, mayTruncateLog: true };
+
+test("on the data's disk, the oldest backup goes first, and is reported until it would have expired", async () => {
+  const { disk, live, round, at, schedule, root } = await withThreeBackups();
+  const other = node(root, 'b'.repeat(32));
+  await other.live(1, 2);
+  disk.files = 8;
+  await live(250);
+  expect([await at(110), await at(null), await other.at(null)]).toEqual(['110', '250', '2']);
+  await expect(at(100)).rejects.toThrow("can't restore");
+  expect(schedule.status).toMatchObject({ problem: null, shortened: expect.stringContaining('00:00:10') });
+  const restarted = node(root);
+  restarted.config.backupKeep = 5;
+  await restarted.round(260);
+  expect(restarted.schedule.status.shortened).toBe(schedule.status.shortened);
+  disk.files = 100;
+  await round(410);
+  expect(schedule.status.shortened).toBeNull();
+});
+
+test('without space, the newest backup and its log stay, and backups pause until there is space again', async () => {
+  const { disk, live, at, files, schedule } = await withThreeBackups();
+  disk.files = 0;
+  await schedule.retention.makeRoom(FOR_DATA);
+  await live(250, 320);
+  expect([files('.backup').length, files('.part'), await at(null)]).toEqual([1, [], '240']);
+  expect(schedule.status.problem).toContain('paused');
+  disk.files = 100;
+  await live(330, 340, 350, 360);
+  expect([schedule.status.problem, await at(250), await at(null)]).toEqual([null, '250', '360']);
+});
+
+test('the data gets the space of the newest log without a leader, and the status then tells what is left', async () => {
+  const { disk, driver, round, at, archived, schedule } = await withThreeBackups();
+  [disk.files, driver.leading] = [1, false];
+  await schedule.retention.makeRoom(FOR_DATA);
+  expect(archived()).toHaveLength(1);
+  driver.leading = true;
+  await round(250);
+  expect([schedule.status.lastArchiveAt, await at(null)]).toEqual([210_000, '210']);
+});
+
+test('a corrupt backup does not displace the last intact one', async () => {
+  const { root, files, at } = await withThreeBackups();
+  const newest = files('.backup').sort().at(-1)!;
+  truncateSync(newest, 50);
+  const { disk, write, schedule } = node(root);
+  for (const second of [10, 110, 210, 220, 230, 240]) write(second);
+  disk.files = 0;
+  await schedule.retention.makeRoom(FOR_DATA);
+  await schedule.retention.prune(1);
+  rmSync(newest);
+  expect([files('.backup').length, await at(null)]).toEqual([1, '240']);
+});
+
+test('no file of another history is removed, even after the entries that differ are compacted', async () => {
+  const { root, archived } = await withThreeBackups();
+  const before = archived();
+  const { disk, wal, live, schedule } = node(root);
+  disk.files = 1;
+  await live(301, 302, 303, 304, 305, 306, 307);
+  wal.firstIndex = asIndex(8);
+  await live(308, 309);
+  await schedule.retention.makeRoom(FOR_DATA);
+  expect([archived(), schedule.status.problem]).toEqual([before, expect.stringContaining('rolled back')]);
+});
+
+test.each([
+  [2, null, '350'],
+  [3, null, '350'],
+  [5, 'no space', '240'],
+])('a target that is full with three backups, when %i are to be kept', async (keep, problem, restored) => {
+  const { config, target, files, live, at, schedule } = await withThreeBackups();
+  config.backupKeep = keep;
+  const write = target.write.bind(target);
+  vi.spyOn(target, 'write').mockImplementation(async (name, content) => {
+    if (files('-1.backup').length > 0) throw Object.assign(new Error('no space'), { code: 'ENOSPC' });
+    await write(name, content);
+  });
+  await live(310, 320, 330, 340, 350);
+  expect([schedule.status.problem, await at(null)]).toEqual([problem, restored]);
 });

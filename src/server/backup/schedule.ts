@@ -11,14 +11,14 @@
  * If any shard's timestamp is ahead of the clocks, that entry exceeds it, so that the cut keeps advancing.
  *
  * Client requests never wait for the target. An error raises the alarm `backup-failing`, and a missing result
- * raises `backup-overdue`.
+ * raises `backup-overdue`. `retention.ts` keeps the archive within its space.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { Archive } from '../../backup/archive.ts';
-import type { Mark } from '../../backup/catalogue.ts';
+import { type Mark, nameOf } from '../../backup/catalogue.ts';
 import { isAhead } from '../../backup/clock-readings.ts';
-import { BackupError, messageOf } from '../../backup/errors.ts';
+import { BackupError, BucketFullError, messageOf } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { checkMarker } from '../../backup/location.ts';
 import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
@@ -28,16 +28,19 @@ import type { BackupTarget } from '../../backup/target.ts';
 import { asIndex } from '../../raft/types.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import { timestampOf } from '../../store/shard/timestamp.ts';
+import { isFull } from '../../wal/errors.ts';
 import type { Wal } from '../../wal/wal.ts';
 import type { Config } from '../config/config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { mayBeStale } from '../engine/gate.ts';
+import type { Notes } from '../health/notes.ts';
 import type { BackupStatus } from '../status.ts';
 import { Completeness, type Observation } from './completeness.ts';
 import { type Copies, type Copy, CopyRejected } from './copies.ts';
 import { compareHistory } from './history.ts';
 import { describeNewerBackups } from './newer-backups.ts';
 import { overdueOf } from './overdue.ts';
+import { Retention, type RetentionOptions } from './retention.ts';
 import { WriterChoice } from './writer-choice.ts';
 
 /** Limits of one archived log file. Its entries are read and verified in one step of a few milliseconds. */
@@ -72,6 +75,8 @@ export interface ScheduleOptions {
   >;
   readonly wal: Pick<Wal, 'identity' | 'firstIndex' | 'read' | 'hold' | 'freeBytes'>;
   readonly copies: Copies;
+  readonly disk: RetentionOptions['disk'];
+  readonly notes: Pick<Notes, 'divergedBackup'>;
   /** Returns this node's shard, if there are several. */
   readonly shard?: () => ShardPart | undefined;
   /** Commits an entry that changes no key, with at least this timestamp. Does not report a failure. */
@@ -84,6 +89,7 @@ export interface ScheduleOptions {
 }
 
 export class BackupSchedule {
+  readonly retention: Retention;
   readonly #options: ScheduleOptions;
   readonly #archive: Archive;
   readonly #choice: WriterChoice;
@@ -106,6 +112,10 @@ export class BackupSchedule {
   #roundsToRetry = 0;
   /** Whether the newest log file is unreadable, so that only a new backup makes the present restorable. */
   #needsBackup = false;
+  /** Whether the archive ends before `#reached`, because the end of its log was removed for space. */
+  #isTruncated = false;
+  /** Whether a write has found the target full since the last round began. */
+  #wasFull = false;
   /** When this node last finished renewing the writer's note (its lease file), on the monotonic clock. */
   #noteWrittenAt = -Infinity;
   /** The backup in progress, and its log index once that is known. */
@@ -124,6 +134,15 @@ export class BackupSchedule {
     this.#startedAtByClock = options.driver.clockTime();
     this.#archive = new Archive(options.target, options.wal.identity.clusterId);
     this.#choice = new WriterChoice(options.config.id, options.config.backupLogEveryMs);
+    this.retention = new Retention({
+      ...options,
+      archive: this.#archive,
+      isOwn: async (catalogue) => (await compareHistory(this.#archive, catalogue, options)) !== 'other',
+      onRemoved: (truncatesLog) => {
+        this.#roundsToSurvey = 0;
+        this.#isTruncated ||= truncatesLog;
+      },
+    });
   }
 
   get status(): BackupStatus {
@@ -143,6 +162,7 @@ export class BackupSchedule {
       ),
       problem: hangs ? `no progress for ${HANG_MS / 1000} s` : (this.#roundProblem ?? this.#backupProblem),
       newer: this.#newer ?? null,
+      shortened: this.retention.shortfallAt(driver.now()),
     };
   }
 
@@ -189,15 +209,31 @@ export class BackupSchedule {
     try {
       await this.#round();
     } catch (error) {
-      this.#roundProblem = messageOf(error);
+      this.#roundProblem = this.#describeFailure(error);
       this.#roundsToSurvey = 0;
     }
     this.#progressAt = null;
   }
 
+  #describeFailure(error: unknown): string {
+    this.#wasFull ||= isFull(error) || error instanceof BucketFullError;
+    return messageOf(error);
+  }
+
+  /** Pruning normally follows a backup, for which a full target has no space. */
+  async #pruneAfterFailure(): Promise<void> {
+    const { backupKeep } = this.#options.config;
+    // The next backup would displace the oldest one anyway.
+    const keep = this.#wasFull ? Math.max(1, backupKeep - 1) : backupKeep;
+    this.#wasFull = false;
+    await this.retention.prune(keep);
+  }
+
   async #round(): Promise<void> {
     const { config, driver, target, upToDate } = this.#options;
+    await this.retention.maintain();
     if (config.requireBackupMarker) await checkMarker(target);
+    if ((this.#roundProblem ?? this.#backupProblem) !== null) await this.#pruneAfterFailure();
     const [time, clock] = [driver.now(), driver.clockTime()];
     // A node without a leader does not renew its lease as the writer, so that a node with a leader takes
     // over.
@@ -214,6 +250,10 @@ export class BackupSchedule {
       this.#reached = { last: note?.last ?? 0, time: note?.time ?? 0 };
       this.#completeness.until = note?.completeUntil ?? note?.time ?? 0;
       this.#backupTime = note?.backupTime ?? 0;
+      this.retention.removedBackupTime = Math.max(
+        this.retention.removedBackupTime,
+        note?.removedBackupTime ?? 0,
+      );
       this.#cursor = null;
       this.#roundsToSurvey = 0;
       this.#backupProblem = null;
@@ -289,11 +329,11 @@ export class BackupSchedule {
   async #write(applied: Mark, clock: number): Promise<void> {
     const { config, driver } = this.#options;
     this.#writer = config.id;
-    if (this.#roundsToSurvey-- <= 0 && !(await this.#survey())) return;
+    if ((this.#roundsToSurvey-- <= 0 || this.#isTruncated) && !(await this.#survey())) return;
     const goal = await this.#proven(applied, clock);
     // A backup is also due if a skewed clock has dated the newest one far in the future.
     const isOld = Math.abs(applied.time - this.#backupTime) >= config.backupEveryMs;
-    const due = isOld || this.#cursor === null || this.#needsBackup;
+    const due = isOld || this.#cursor === null || this.#needsBackup || this.retention.isBackupDue;
     if (this.#roundsToRetry-- <= 0 && due) this.#backup ??= this.#backUp();
     // A follower may apply entries before they are on its disk, which may still hold entries that they
     // replace.
@@ -308,10 +348,13 @@ export class BackupSchedule {
    */
   async #survey(): Promise<boolean> {
     // A backup that finishes during the listing may be missing from it.
-    const hadBackup = this.#backup !== null;
+    const [hadBackup, wasTruncated] = [this.#backup !== null, this.#isTruncated];
     const catalogue = await this.#archive.catalogue();
     if (!(await this.#options.upToDate())) return false;
     const history = await compareHistory(this.#archive, catalogue, this.#options);
+    const newestBackup = catalogue.backups.at(-1);
+    this.#options.notes.divergedBackup =
+      history === 'other' ? newestBackup && nameOf(newestBackup) : undefined;
     if (history === 'other') {
       this.#cursor = null;
       throw new BackupError(
@@ -322,12 +365,19 @@ export class BackupSchedule {
     if (history !== 'same') this.#options.logger.warn(`a new backup is needed: ${history.unreadable}`);
     this.#completeness.newest = catalogue.readings.at(-1) ?? null;
     const chains = catalogue.chains();
+    const newest = chains.at(-1);
+    if (wasTruncated) {
+      this.#isTruncated = false;
+      this.#cursor = null;
+      this.#reached = { last: newest?.last ?? 0, time: newest?.time ?? 0 };
+      this.#completeness.until = catalogue.completeUntil(this.#reached.time);
+      await this.#writeNote();
+    }
     const chain = chains.find(({ last }) => last + 1 >= this.#options.wal.firstIndex);
     if (hadBackup && chain === undefined) return true;
-    this.#backupTime = Math.max(hadBackup ? this.#backupTime : 0, catalogue.backups.at(-1)?.time ?? 0);
+    this.#backupTime = Math.max(hadBackup ? this.#backupTime : 0, newestBackup?.time ?? 0);
     this.#cursor = chain?.last ?? null;
     this.#roundsToSurvey = SURVEY_ROUNDS;
-    const newest = chains.at(-1);
     if (chain === undefined && newest !== undefined)
       this.#options.logger.warn(
         `${this.#archive.path}: the log after entry ${newest.last} is neither archived nor on this node; points in time from then until the next backup can't be restored`,
@@ -350,7 +400,7 @@ export class BackupSchedule {
       // again.
       this.#roundsToSurvey = 0;
     }
-    while (this.#cursor !== null && this.#cursor < goal.last) {
+    while (this.#cursor !== null && this.#cursor < goal.last && !this.#isTruncated) {
       const first = asIndex(this.#cursor + 1);
       const to = asIndex(Math.min(goal.last, this.#cursor + LOG_FILE_ENTRIES));
       const entries = await wal.read(first, to, LOG_FILE_BYTES);
@@ -363,7 +413,7 @@ export class BackupSchedule {
       const entryTime = timeOfEntries(entries) - (this.#usesTimestamps ? 1 : 0);
       const time = Math.max(entryTime, last === goal.last ? goal.time : 0);
       const header: Header = { kind: 'log', clusterId: wal.identity.clusterId, first, last, time };
-      await this.#archive.write(header, encodeFile(header, encodeEntries(entries)));
+      await this.retention.write(header, encodeFile(header, encodeEntries(entries)));
       this.#cursor = last;
       this.#reach(header);
       // During a long copy the other nodes must see that the writer is alive.
@@ -399,6 +449,7 @@ export class BackupSchedule {
       backupTime: this.#backupTime,
       ...this.#reached,
       completeUntil: this.#completeness.until,
+      removedBackupTime: this.retention.removedBackupTime,
       shard: this.#options.shard?.(),
     });
     this.#noteWrittenAt = performance.now();
@@ -408,7 +459,9 @@ export class BackupSchedule {
     const { config, copies, logger } = this.#options;
     let retryRounds = RETRY_ROUNDS;
     try {
-      const header = await copies.scheduledBackup((copy) => this.#upload(copy));
+      const header = await this.retention.withRoomForBackup(() =>
+        copies.scheduledBackup((copy) => this.#upload(copy)),
+      );
       // Count the backup and prune older ones only if a restore would find it.
       const catalogue = await this.#archive.catalogue();
       const file = this.#archive.pathOf(header);
@@ -426,7 +479,7 @@ export class BackupSchedule {
       this.#backupProblem = null;
     } catch (error) {
       // A missing leader has its own alarm.
-      if (!(error instanceof CopyRejected)) this.#backupProblem = messageOf(error);
+      if (!(error instanceof CopyRejected)) this.#backupProblem = this.#describeFailure(error);
       this.#roundsToRetry = retryRounds;
     }
     this.#backup = null;
@@ -438,7 +491,7 @@ export class BackupSchedule {
     // Record an abort immediately, because a hanging write would never report it.
     const onAbort = (): void => void (this.#backupProblem = messageOf(signal.reason));
     signal.addEventListener('abort', onAbort);
-    await this.#archive.write(header, pieces).finally(() => signal.removeEventListener('abort', onAbort));
+    await this.retention.write(header, pieces).finally(() => signal.removeEventListener('abort', onAbort));
     return header;
   }
 

@@ -39,6 +39,8 @@ export class DiskSpace {
   readonly budget: SpaceBudget;
   /** Whether every majority of the voters includes a full disk, which must keep its space for deletions. */
   isQuorumLow = false;
+  /** Says what fills the disk: see `health/disk-usage.ts`. */
+  usage: string | null = null;
   /** Whether the last check found less than `neededBytes`. */
   #belowThreshold = false;
   #outage = false;

@@ -27,6 +27,8 @@ export interface AlarmFacts {
     readonly neededBytes: number;
     /** Whether a write is blocked until there is disk space. */
     readonly outage: boolean;
+    /** Says what fills the disk, once that is measured. */
+    readonly usage?: string | null;
   };
   /** How far the log's time, which drives key expiry, is ahead of the majority's clocks, in ms. */
   readonly timeAheadMs: number;
@@ -178,13 +180,14 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-nearly-full',
     level: 'error',
-    message: ({ disk: { freeBytes, neededBytes, outage }, status }) => {
+    message: ({ disk: { freeBytes, neededBytes, outage, usage = null }, status }) => {
       if (!status.diskLow) return null;
+      const users = usage === null ? '' : `; in use: ${usage}`;
       if (outage)
-        return 'the disk is full: this node can write and acknowledge nothing until there is space again';
+        return `the disk is full: this node can write and acknowledge nothing until there is space again${users}`;
       const where = status.role === 'leader' ? '' : 'where this node leads ';
       const figures = `${sizeOf(freeBytes)} free, ${sizeOf(neededBytes)} needed`;
-      return `the disk is almost full: writes are rejected ${where}until there is space again (${figures})`;
+      return `the disk is almost full: writes are rejected ${where}until there is space again (${figures})${users}`;
     },
     remedy: diskRemedy,
   },
@@ -287,6 +290,13 @@ const RULES: readonly Rule[] = [
       typeof backup?.problem === 'string' ? `scheduled backups fail: ${backup.problem}` : null,
     remedy:
       'check that this node can reach, read and write the --backup-to location, and that it has free space; the node retries automatically',
+  },
+  {
+    name: 'backup-retention',
+    level: 'warning',
+    message: ({ status: { backup } }) => backup?.shortened ?? null,
+    remedy:
+      'set --backup-to to other storage, enlarge the disk, or lower --backup-keep; kvorum doctor estimates the space',
   },
   {
     name: 'backups-newer',

@@ -71,7 +71,7 @@ async function writeAndRemove(target: BackupTarget): Promise<void> {
  * Returns the nearest existing ancestor of a directory, or the directory itself. The doctor must not create
  * it, because it might then belong to a different user than the node's.
  */
-async function nearestExisting(directory: string): Promise<string> {
+export async function nearestExisting(directory: string): Promise<string> {
   const path = resolve(directory);
   const exists = (await stat(path).catch(() => null)) !== null;
   return exists || dirname(path) === path ? path : nearestExisting(dirname(path));

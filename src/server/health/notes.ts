@@ -1,8 +1,8 @@
 /**
  * Hints that a node persists next to its log: the other members' client addresses, so that it can report them
- * before it has reconnected; a new cluster's initial version, until that is in the log; and whether the
- * cluster has had a watcher. No guarantee depends on this file. A missing or corrupt file counts as empty,
- * and write errors are ignored.
+ * before it has reconnected; a new cluster's initial version, until that is in the log; whether the cluster
+ * has had a watcher; and whether its archive has diverged. No acknowledged write depends on this file. A
+ * missing or corrupt file counts as empty, and write errors are ignored.
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -17,6 +17,7 @@ interface Content {
   readonly clients: Readonly<Record<string, ClientAddress>>;
   readonly beginsAt: number | null;
   readonly watchedUntil: number | undefined;
+  readonly divergedBackup?: string | undefined;
 }
 
 export class Notes {
@@ -24,15 +25,17 @@ export class Notes {
   readonly #clients: Map<string, ClientAddress>;
   #beginsAt: number | null;
   #watchedUntil: number | undefined;
+  #divergedBackup: string | undefined;
   /** The latest write. At most one write is queued after the one in progress. */
   #writing: Promise<void> = Promise.resolve();
   #isWriteQueued = false;
 
-  private constructor(directory: string, { clients, beginsAt, watchedUntil }: Content) {
+  private constructor(directory: string, { clients, beginsAt, watchedUntil, divergedBackup }: Content) {
     this.#path = join(directory, FILE);
     this.#clients = new Map(Object.entries(clients));
     this.#beginsAt = beginsAt;
     this.#watchedUntil = watchedUntil;
+    this.#divergedBackup = divergedBackup;
   }
 
   static async open(directory: string): Promise<Notes> {
@@ -79,6 +82,17 @@ export class Notes {
     this.#write();
   }
 
+  /** The name of the newest backup in an archive of another history: see `backup/history.ts`. */
+  get divergedBackup(): string | undefined {
+    return this.#divergedBackup;
+  }
+
+  set divergedBackup(name: string | undefined) {
+    if (name === this.#divergedBackup) return;
+    this.#divergedBackup = name;
+    this.#write();
+  }
+
   /** Resolves when all pending writes have finished or failed. */
   saved(): Promise<void> {
     return this.#writing;
@@ -93,6 +107,7 @@ export class Notes {
         clients: Object.fromEntries(this.#clients),
         beginsAt: this.#beginsAt,
         watchedUntil: this.#watchedUntil ?? 0,
+        divergedBackup: this.#divergedBackup,
       };
       try {
         await writeFile(`${this.#path}.tmp`, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
@@ -112,6 +127,7 @@ function contentOf(text: string): Content {
       clients: given,
       beginsAt,
       isWatched,
+      divergedBackup,
       watchedUntil = isWatched === false ? 0 : null,
     } = JSON.parse(text) as Record<string, unknown>;
     for (const [id, value] of Object.entries(given ?? {})) {
@@ -124,6 +140,7 @@ function contentOf(text: string): Content {
       clients,
       beginsAt: typeof beginsAt === 'number' ? beginsAt : null,
       watchedUntil: typeof watchedUntil === 'number' ? watchedUntil : undefined,
+      divergedBackup: typeof divergedBackup === 'string' ? divergedBackup : undefined,
     };
   } catch {
     return { clients: {}, beginsAt: null, watchedUntil: undefined };

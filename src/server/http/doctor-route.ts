@@ -6,6 +6,8 @@ import { readFile } from 'node:fs/promises';
 import { hostname, totalmem } from 'node:os';
 import type { FastifyInstance } from 'fastify';
 import { machineMemoryShare } from '../../memory/process-memory.ts';
+import type { Backups } from '../backup/backups.ts';
+import { judgeArchiveSpace } from '../backup/space-finding.ts';
 import { authorizedDriver, type MembershipOptions } from '../cluster/membership.ts';
 import { probeNode } from '../../transport/node-request.ts';
 import type { Config } from '../config/config.ts';
@@ -35,29 +37,32 @@ export interface Examination {
  */
 const ROUND_TRIPS = 3;
 
-export function addDoctorRoute(
-  app: FastifyInstance,
-  options: MembershipOptions,
-  config: Config,
-  tls: NodeTls | null,
-): void {
+interface Examined {
+  readonly config: Config;
+  readonly tls: NodeTls | null;
+  readonly backups: Pick<Backups, 'space'>;
+}
+
+export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions, examined: Examined): void {
   // Concurrent requests share one examination, so that they can't starve the log of disk time.
   let inFlight: Promise<Examination> | null = null;
   app.get(DOCTOR_PATH, async (request, reply) => {
     const driver = authorizedDriver(request, reply, options);
     if (driver === null) return reply;
-    inFlight ??= examine(driver, config, tls).finally(() => {
+    inFlight ??= examine(driver, examined).finally(() => {
       inFlight = null;
     });
     return inFlight;
   });
 }
 
-async function examine(driver: Driver, config: Config, tls: NodeTls | null): Promise<Examination> {
+async function examine(driver: Driver, { config, tls, backups }: Examined): Promise<Examination> {
   const memory = config.memory ?? machineMemoryShare();
   const others = driver.status().members.filter(({ self }) => !self);
+  const archive = await backups.space();
   const findings = [
     ...(await examineMachine(config, driver.store.bytes)),
+    ...(archive === null ? [] : [judgeArchiveSpace(archive, config.backupKeep)]),
     ...(await Promise.all(others.map((member) => examineLink(member, config)))),
   ];
   const rejected = tls?.clientProblem ?? null;

@@ -1,0 +1,236 @@
+/**
+ * Removes files from this cluster's archive: those beyond `--backup-keep`, and those whose space the data
+ * needs (`removal-plan.ts`). If that is not enough, writes to the archive fail before the data runs out of
+ * space. Nothing here needs a leader, because a cluster with full disks may have none.
+ */
+import type { Logger } from 'pino';
+import type { Archive } from '../../backup/archive.ts';
+import { type ArchiveFile, type Catalogue, timeText } from '../../backup/catalogue.ts';
+import { BackupError, messageOf } from '../../backup/errors.ts';
+import type { ByteStream } from '../../backup/file.ts';
+import type { Config } from '../config/config.ts';
+import { sizeOf } from '../health/alarms.ts';
+import { allocatedBytes } from '../health/disk-usage.ts';
+import { STALL_MS_MAX } from './copies.ts';
+import { type Demand, type FileSize, planRemoval, type Room, totalBytes } from './removal-plan.ts';
+import type { SharedDisk } from './shared-disk.ts';
+
+/** A backup that ran out of space is tried again with this many times as much. */
+const RETRY_GROWTH = 1.25;
+const PARALLEL_STATS = 16;
+
+export interface RetentionOptions {
+  readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep'>;
+  readonly archive: Archive;
+  /** Null for a bucket. */
+  readonly disk: Pick<SharedDisk, 'detect' | 'room' | 'marginBytes' | 'snapshotBytes'> | null;
+  /** Whether the files continue this node's history. */
+  readonly isOwn: (catalogue: Catalogue) => Promise<boolean>;
+  /** Called when files were removed for space. */
+  readonly onRemoved: (truncatesLog: boolean) => void;
+  readonly logger: Logger;
+}
+
+/** The space of an archive on the data's file system. */
+export interface ArchiveSpace {
+  readonly usedBytes: number;
+  /** What the configured retention takes at the archive's rate of writes. */
+  readonly projectedBytes: number;
+  readonly room: Room;
+}
+
+export class Retention {
+  /** Whether a backup before its time would free space. */
+  isBackupDue = false;
+  /** The time of the newest backup that was removed for space; 0 for none. */
+  removedBackupTime = 0;
+  readonly #options: RetentionOptions;
+  /** Archived files never change, so each is measured once. */
+  #sizes = new Map<string, number>();
+  /** The path of the last backup that this process has written or verified. */
+  #intact = '';
+  /** The size of the last attempt at a backup, and what the one in progress has yet to write. */
+  #backupBytes: number | null = null;
+  #reservedBytes = 0;
+  #removal: Promise<void> = Promise.resolve();
+  #problem = '';
+
+  constructor(options: RetentionOptions) {
+    this.#options = options;
+  }
+
+  /** Describes a backup that is missing although it would still be kept at `now`; null if none is. */
+  shortfallAt(now: number): string | null {
+    const { backupKeep, backupEveryMs } = this.#options.config;
+    if (this.removedBackupTime === 0 || now >= this.removedBackupTime + (backupKeep - 1) * backupEveryMs)
+      return null;
+    return `the backups up to ${timeText(this.removedBackupTime)} were removed before --backup-keep ${backupKeep} allowed it, because they share the disk of the data`;
+  }
+
+  /** Call before each round. Never rejects. */
+  async maintain(): Promise<void> {
+    await this.#options.disk?.detect();
+    await this.makeRoom({ bytes: 0, mayTruncateLog: false });
+  }
+
+  /** Removes all but the newest `keep` backups. For when no new backup succeeds. Never rejects. */
+  prune(keep: number): Promise<void> {
+    const { archive, isOwn } = this.#options;
+    return this.#inTurn(async () => {
+      const catalogue = await archive.catalogue();
+      if (catalogue.outdated(keep).length === 0 || !(await isOwn(catalogue))) return archive.tidy();
+      const corrupt = catalogue.backups.length - (await this.#upToNewestIntact(catalogue)).length;
+      await archive.prune(catalogue, keep + corrupt);
+    });
+  }
+
+  /** Removes what `removal-plan.ts` allows. Never rejects. */
+  makeRoom(demand: Demand): Promise<void> {
+    return this.#inTurn(() => this.#removeFor(demand));
+  }
+
+  #inTurn(remove: () => Promise<void>): Promise<void> {
+    return (this.#removal = this.#removal.then(remove).catch((error: unknown) => {
+      const problem = messageOf(error);
+      if (problem !== this.#problem) this.#options.logger.warn(`old backups can't be removed: ${problem}`);
+      this.#problem = problem;
+    }));
+  }
+
+  async #removeFor(demand: Demand): Promise<void> {
+    const { config, archive, disk, isOwn, onRemoved, logger } = this.#options;
+    const before = (await disk?.room()) ?? null;
+    if (before === null || before.spareBytes - demand.bytes >= before.reserveBytes) return;
+    await archive.tidy(STALL_MS_MAX);
+    const catalogue = await archive.catalogue();
+    const bytesOf = await this.#measure(catalogue);
+    // Another writer would not know that it has to continue from an earlier entry.
+    const isWriter = ((await archive.readWriterStatus())?.node ?? config.id) === config.id;
+    const allowed = { ...demand, mayTruncateLog: demand.mayTruncateLog && isWriter };
+    const planFor = async (backups: readonly ArchiveFile[]) =>
+      planRemoval({ backups, logs: catalogue.logs }, bytesOf, (await disk?.room()) ?? before, allowed);
+    let plan = await planFor(catalogue.backups);
+    if (plan.files.length > 0) {
+      if (!(await isOwn(catalogue))) return;
+      plan = await planFor(await this.#upToNewestIntact(catalogue));
+    }
+    this.isBackupDue = plan.isBackupDue;
+    if (plan.files.length === 0) return;
+    try {
+      for (const file of plan.files) {
+        await archive.remove(file);
+        if (file.kind === 'backup') this.removedBackupTime = file.time;
+      }
+    } finally {
+      onRemoved(plan.truncatesLog);
+    }
+    const what = plan.truncatesLog ? 'the end of the archived log' : 'the oldest backups';
+    logger.warn(`${archive.path}: removed ${what} to free ${sizeOf(totalBytes(plan.files, bytesOf))}`);
+  }
+
+  /** A corrupt backup must not displace the last one that can be restored. */
+  async #upToNewestIntact({ backups }: Catalogue): Promise<readonly ArchiveFile[]> {
+    const { archive } = this.#options;
+    for (const backup of backups.toReversed()) {
+      if (archive.pathOf(backup) !== this.#intact && !(await archive.isIntact(backup))) continue;
+      this.#intact = archive.pathOf(backup);
+      return backups.slice(0, backups.indexOf(backup) + 1);
+    }
+    return [];
+  }
+
+  async #measure({ backups, logs }: Catalogue): Promise<FileSize> {
+    const { archive } = this.#options;
+    const [known, sizes, files] = [this.#sizes, new Map<string, number>(), [...backups, ...logs].values()];
+    const byFile = new Map<ArchiveFile, number>();
+    const measureRest = async (): Promise<void> => {
+      for (const file of files) {
+        const key = `${file.first}-${file.last}-${file.time}`;
+        const bytes = known.get(key) ?? (await allocatedBytes(archive.pathOf(file)));
+        sizes.set(key, bytes);
+        byFile.set(file, bytes);
+      }
+    };
+    await Promise.all(Array.from({ length: PARALLEL_STATS }, measureRest));
+    this.#sizes = sizes;
+    return (file) => byFile.get(file) ?? 0;
+  }
+
+  /** Resolves to null if the archive is not on the data's file system. */
+  async space(): Promise<ArchiveSpace | null> {
+    const { config, archive, disk } = this.#options;
+    const room = (await disk?.room()) ?? null;
+    if (room === null) return null;
+    const catalogue = await archive.catalogue();
+    const { backups, logs, end } = catalogue;
+    const bytesOf = await this.#measure(catalogue);
+    const logBytes = totalBytes(logs, bytesOf);
+    const periods = Math.max(1, (end.time - (backups[0]?.time ?? end.time)) / config.backupEveryMs);
+    return {
+      room,
+      usedBytes: totalBytes(backups, bytesOf) + logBytes,
+      projectedBytes: (config.backupKeep + 1) * (totalBytes(backups.slice(-1), bytesOf) + logBytes / periods),
+    };
+  }
+
+  // --- Writes ----------------------------------------------------------------------------------------------
+
+  /** Makes room for a backup, and keeps the log from taking it while `write` runs. */
+  async withRoomForBackup<T>(write: () => Promise<T>): Promise<T> {
+    const { archive, disk } = this.#options;
+    if (disk === null || (await disk.room()) === null) return write();
+    if (this.#backupBytes === null) {
+      const newest = (await archive.catalogue()).backups.at(-1);
+      this.#backupBytes = newest === undefined ? 0 : await allocatedBytes(archive.pathOf(newest));
+    }
+    try {
+      this.#reservedBytes = Math.min(this.#backupBytes, disk.snapshotBytes);
+      await this.#require({ bytes: this.#reservedBytes, mayTruncateLog: true });
+      return await write();
+    } finally {
+      this.#reservedBytes = 0;
+    }
+  }
+
+  /** Like `Archive.write`, but rejects rather than take the data's space. */
+  async write(file: ArchiveFile, content: ByteStream): Promise<void> {
+    const { archive } = this.#options;
+    await archive.write(file, file.kind === 'log' ? this.#guardLog(content) : this.#guardBackup(content));
+    if (file.kind === 'log') return;
+    this.#intact = archive.pathOf(file);
+    this.isBackupDue = false;
+  }
+
+  async *#guardLog(content: ByteStream): AsyncGenerator<Uint8Array, void, void> {
+    for await (const piece of content) {
+      await this.#require({ bytes: this.#reservedBytes + piece.length, mayTruncateLog: false });
+      yield piece;
+    }
+  }
+
+  async *#guardBackup(content: ByteStream): AsyncGenerator<Uint8Array, void, void> {
+    let bytes = 0;
+    for await (const piece of content) {
+      bytes += piece.length;
+      this.#backupBytes = Math.max(this.#backupBytes ?? 0, RETRY_GROWTH * bytes);
+      await this.#require({ bytes: piece.length, mayTruncateLog: false });
+      yield piece;
+      this.#reservedBytes = Math.max(0, this.#reservedBytes - piece.length);
+    }
+    this.#backupBytes = bytes;
+  }
+
+  async #require(demand: Demand): Promise<void> {
+    const { archive, disk } = this.#options;
+    if (disk === null) return;
+    const bytes = demand.bytes + disk.marginBytes;
+    const missingBytes = async (): Promise<number> => bytes - ((await disk.room())?.spareBytes ?? Infinity);
+    if ((await missingBytes()) <= 0) return;
+    await this.makeRoom({ ...demand, bytes });
+    const missing = await missingBytes();
+    if (missing > 0)
+      throw new BackupError(
+        `${archive.path}: paused, because the data needs the rest of this disk; free at least ${sizeOf(missing)}, or set --backup-to to other storage`,
+      );
+  }
+}

@@ -1,0 +1,78 @@
+/** Measures the space for backups in a directory that may share the file system of the data. */
+import { stat, statfs } from 'node:fs/promises';
+import { spaceOf } from '../../wal/file-system-space.ts';
+import type { SpaceBudget } from '../../wal/space-budget.ts';
+import { nearestExisting } from '../health/backup-target.ts';
+import type { Room } from './removal-plan.ts';
+
+/** The reserve for other programs, such as the journal or an upgrade: in bytes, and as a part of the disk. */
+const OTHERS_BYTES_MAX: number = 2 ** 29;
+const OTHERS_SHARE_MAX = 1 / 16;
+/** The statfs(2) types of Btrfs, ZFS and overlayfs, which give several device numbers to the same space. */
+const POOLED_TYPES = new Set([0x9123683e, 0x2fc12fc1, 0x794c7630]);
+/** By how much two simultaneous readings of the same free space may differ. */
+const TOLERANCE_BYTES: number = 2 ** 25;
+
+export interface FileSystem {
+  readonly device: number;
+  readonly type: number;
+  readonly freeBytes: number;
+}
+
+export function shareSpace(one: FileSystem, other: FileSystem): boolean {
+  if (one.device === other.device) return true;
+  const isPooled = POOLED_TYPES.has(one.type) || POOLED_TYPES.has(other.type);
+  return isPooled && Math.abs(one.freeBytes - other.freeBytes) <= TOLERANCE_BYTES;
+}
+
+async function fileSystemOf(path: string): Promise<FileSystem> {
+  const [{ dev }, { type }, space] = await Promise.all([stat(path), statfs(path), spaceOf(path)]);
+  return { device: dev, type, freeBytes: space?.freeBytes ?? Infinity };
+}
+
+export interface SharedDiskOptions {
+  readonly dataDir: string;
+  readonly backupDir: string;
+  readonly budget: Pick<SpaceBudget, 'neededBytes' | 'reservation' | 'likelyBytes'>;
+  readonly segmentBytes: number;
+}
+
+export class SharedDisk {
+  /** The result of the last {@link detect}. */
+  isShared = false;
+  /** The spare space that backups never use. At half of it, the budget releases the log of slow followers. */
+  readonly marginBytes: number;
+  readonly #options: SharedDiskOptions;
+
+  constructor(options: SharedDiskOptions) {
+    this.#options = options;
+    this.marginBytes = 2 * options.segmentBytes;
+  }
+
+  get snapshotBytes(): number {
+    return this.#options.budget.likelyBytes;
+  }
+
+  /** Call regularly, because mounts change. Only this method can hang on a remote mount. */
+  async detect(): Promise<void> {
+    const { dataDir, backupDir } = this.#options;
+    const existing = await nearestExisting(backupDir);
+    this.isShared = await Promise.all([fileSystemOf(dataDir), fileSystemOf(existing)]).then(
+      (both) => shareSpace(...both),
+      () => false,
+    );
+  }
+
+  /** Resolves to null if the backups take no space from the data. */
+  async room(): Promise<Room | null> {
+    const { dataDir, budget, segmentBytes } = this.#options;
+    const space = this.isShared ? await spaceOf(dataDir) : null;
+    if (space === null) return null;
+    return {
+      spareBytes: space.freeBytes + (budget.reservation?.writtenBytes ?? 0) - budget.neededBytes,
+      // With that much spare space, the budget neither advances a snapshot nor slows down writes.
+      reserveBytes: budget.neededBytes + Math.min(OTHERS_BYTES_MAX, space.sizeBytes * OTHERS_SHARE_MAX),
+      negligibleBytes: segmentBytes,
+    };
+  }
+}

@@ -1,0 +1,14 @@
+/** The `kvorum doctor` check of whether the configured retention fits on the data's disk. */
+import { sizeOf } from '../health/alarms.ts';
+import { type Finding, finding } from '../health/finding.ts';
+import type { ArchiveSpace } from './retention.ts';
+
+export function judgeArchiveSpace({ usedBytes, projectedBytes, room }: ArchiveSpace, keep: number): Finding {
+  const missing = projectedBytes + Math.min(room.reserveBytes, projectedBytes) - usedBytes - room.spareBytes;
+  return finding(
+    'backups',
+    `backups take ${sizeOf(usedBytes)} of the data's disk, and ${keep} with their log need about ${sizeOf(projectedBytes)}`,
+    missing > 0,
+    `the oldest will be removed early: set --backup-to to other storage, add ${sizeOf(Math.max(0, missing))} to the disk, or lower --backup-keep`,
+  );
+}
