@@ -83,7 +83,13 @@ export class Backups {
     const { dataDir, backupTo } = parts.config;
     const { budget } = driver.diskSpace;
     if (backupTo !== null && !isUrl(backupTo))
-      this.#disk = new SharedDisk({ dataDir, backupDir: backupTo, budget, segmentBytes: wal.segmentBytes });
+      this.#disk = new SharedDisk({
+        dataDir,
+        backupDir: backupTo,
+        budget,
+        segmentBytes: wal.segmentBytes,
+        isReceivingSnapshot: () => driver.diskSpace.isReceivingSnapshot,
+      });
     this.#schedule = new BackupSchedule({
       ...parts,
       disk: this.#disk,

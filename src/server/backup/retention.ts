@@ -16,18 +16,20 @@ import { type Demand, type FileSize, planRemoval, type Room, totalBytes } from '
 import type { SharedDisk } from './shared-disk.ts';
 
 /** A backup that ran out of space is tried again with this many times as much. */
-const RETRY_GROWTH = 1.25;
+const RETRY_GROWTH = 1.05;
 const PARALLEL_STATS = 16;
 
 export interface RetentionOptions {
   readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep'>;
   readonly archive: Archive;
   /** Null for a bucket. */
-  readonly disk: Pick<SharedDisk, 'detect' | 'room' | 'marginBytes' | 'snapshotBytes'> | null;
+  readonly disk: Pick<SharedDisk, 'detect' | 'room' | 'marginBytes' | 'snapshotBytes' | 'releaseMs'> | null;
   /** Whether the files continue this node's history. */
   readonly isOwn: (catalogue: Catalogue) => Promise<boolean>;
   /** Called when files were removed for space. */
-  readonly onRemoved: (truncatesLog: boolean) => void;
+  readonly onRemoved: () => void;
+  /** Withdraws the archive's claim to have recent writes. Called before and after the log is truncated. */
+  readonly onTruncation: () => Promise<void>;
   readonly logger: Logger;
 }
 
@@ -47,11 +49,14 @@ export class Retention {
   readonly #options: RetentionOptions;
   /** Archived files never change, so each is measured once. */
   #sizes = new Map<string, number>();
-  /** The path of the last backup that this process has written or verified. */
-  #intact = '';
-  /** The size of the last attempt at a backup, and what the one in progress has yet to write. */
-  #backupBytes: number | null = null;
+  /** Whether the newest backups are intact, by path. */
+  #verdicts = new Map<string, boolean>();
+  /** The size of the last backup, relative to a snapshot. */
+  #compressionRatio: number | null = null;
+  /** What the backup in progress has yet to write. */
   #reservedBytes = 0;
+  /** When files were last removed for space, on the monotonic clock. */
+  #removedAt = -Infinity;
   #removal: Promise<void> = Promise.resolve();
   #problem = '';
 
@@ -59,11 +64,14 @@ export class Retention {
     this.#options = options;
   }
 
+  get #lifetimeMs(): number {
+    return this.#options.config.backupKeep * this.#options.config.backupEveryMs;
+  }
+
   /** Describes a backup that is missing although it would still be kept at `now`; null if none is. */
   shortfallAt(now: number): string | null {
-    const { backupKeep, backupEveryMs } = this.#options.config;
-    if (this.removedBackupTime === 0 || now >= this.removedBackupTime + (backupKeep - 1) * backupEveryMs)
-      return null;
+    const { backupKeep } = this.#options.config;
+    if (this.removedBackupTime === 0 || now >= this.removedBackupTime + this.#lifetimeMs) return null;
     return `the backups up to ${timeText(this.removedBackupTime)} were removed before --backup-keep ${backupKeep} allowed it, because they share the disk of the data`;
   }
 
@@ -73,11 +81,19 @@ export class Retention {
     await this.makeRoom({ bytes: 0, mayTruncateLog: false });
   }
 
-  /** Removes all but the newest `keep` backups. For when no new backup succeeds. Never rejects. */
-  prune(keep: number): Promise<void> {
-    const { archive, isOwn } = this.#options;
+  /**
+   * Prunes although no new backup has succeeded. `fullAt`: the time, if the target is full. Then the backups
+   * that the missing ones would have displaced go too. Never rejects.
+   */
+  prune(fullAt: number | null): Promise<void> {
+    const { config, archive, isOwn } = this.#options;
     return this.#inTurn(async () => {
       const catalogue = await archive.catalogue();
+      const unexpired = catalogue.backups.filter(
+        ({ time }) => time + this.#lifetimeMs > (fullAt ?? 0),
+      ).length;
+      const keep =
+        fullAt === null ? config.backupKeep : Math.max(1, Math.min(config.backupKeep - 1, unexpired));
       if (catalogue.outdated(keep).length === 0 || !(await isOwn(catalogue))) return archive.tidy();
       const corrupt = catalogue.backups.length - (await this.#upToNewestIntact(catalogue)).length;
       await archive.prune(catalogue, keep + corrupt);
@@ -98,17 +114,20 @@ export class Retention {
   }
 
   async #removeFor(demand: Demand): Promise<void> {
-    const { config, archive, disk, isOwn, onRemoved, logger } = this.#options;
-    const before = (await disk?.room()) ?? null;
+    const { config, archive, disk, isOwn, onRemoved, onTruncation, logger } = this.#options;
+    if (disk === null || performance.now() - this.#removedAt < disk.releaseMs) return;
+    const before = await disk.room();
     if (before === null || before.spareBytes - demand.bytes >= before.reserveBytes) return;
     await archive.tidy(STALL_MS_MAX);
     const catalogue = await archive.catalogue();
     const bytesOf = await this.#measure(catalogue);
+    const note = await archive.readWriterStatus();
+    this.removedBackupTime = Math.max(this.removedBackupTime, note?.removedBackupTime ?? 0);
     // Another writer would not know that it has to continue from an earlier entry.
-    const isWriter = ((await archive.readWriterStatus())?.node ?? config.id) === config.id;
+    const isWriter = (note?.node ?? config.id) === config.id;
     const allowed = { ...demand, mayTruncateLog: demand.mayTruncateLog && isWriter };
     const planFor = async (backups: readonly ArchiveFile[]) =>
-      planRemoval({ backups, logs: catalogue.logs }, bytesOf, (await disk?.room()) ?? before, allowed);
+      planRemoval({ backups, logs: catalogue.logs }, bytesOf, (await disk.room()) ?? before, allowed);
     let plan = await planFor(catalogue.backups);
     if (plan.files.length > 0) {
       if (!(await isOwn(catalogue))) return;
@@ -116,13 +135,16 @@ export class Retention {
     }
     this.isBackupDue = plan.isBackupDue;
     if (plan.files.length === 0) return;
+    if (plan.truncatesLog) await onTruncation();
     try {
       for (const file of plan.files) {
         await archive.remove(file);
         if (file.kind === 'backup') this.removedBackupTime = file.time;
       }
     } finally {
-      onRemoved(plan.truncatesLog);
+      this.#removedAt = performance.now();
+      onRemoved();
+      if (plan.truncatesLog) await onTruncation();
     }
     const what = plan.truncatesLog ? 'the end of the archived log' : 'the oldest backups';
     logger.warn(`${archive.path}: removed ${what} to free ${sizeOf(totalBytes(plan.files, bytesOf))}`);
@@ -130,11 +152,15 @@ export class Retention {
 
   /** A corrupt backup must not displace the last one that can be restored. */
   async #upToNewestIntact({ backups }: Catalogue): Promise<readonly ArchiveFile[]> {
-    const { archive } = this.#options;
+    const { archive, logger } = this.#options;
+    const known = this.#verdicts;
+    this.#verdicts = new Map();
     for (const backup of backups.toReversed()) {
-      if (archive.pathOf(backup) !== this.#intact && !(await archive.isIntact(backup))) continue;
-      this.#intact = archive.pathOf(backup);
-      return backups.slice(0, backups.indexOf(backup) + 1);
+      const path = archive.pathOf(backup);
+      const isIntact = known.get(path) ?? (await archive.isIntact(backup));
+      this.#verdicts.set(path, isIntact);
+      if (isIntact) return backups.slice(0, backups.indexOf(backup) + 1);
+      if (!known.has(path)) logger.warn(`${path}: is corrupt or unreadable; move it away`);
     }
     return [];
   }
@@ -179,12 +205,14 @@ export class Retention {
   async withRoomForBackup<T>(write: () => Promise<T>): Promise<T> {
     const { archive, disk } = this.#options;
     if (disk === null || (await disk.room()) === null) return write();
-    if (this.#backupBytes === null) {
+    if (this.#compressionRatio === null) {
       const newest = (await archive.catalogue()).backups.at(-1);
-      this.#backupBytes = newest === undefined ? 0 : await allocatedBytes(archive.pathOf(newest));
+      this.#compressionRatio = this.#ratioOf(
+        newest === undefined ? 0 : await allocatedBytes(archive.pathOf(newest)),
+      );
     }
     try {
-      this.#reservedBytes = Math.min(this.#backupBytes, disk.snapshotBytes);
+      this.#reservedBytes = this.#compressionRatio * disk.snapshotBytes;
       await this.#require({ bytes: this.#reservedBytes, mayTruncateLog: true });
       return await write();
     } finally {
@@ -197,7 +225,7 @@ export class Retention {
     const { archive } = this.#options;
     await archive.write(file, file.kind === 'log' ? this.#guardLog(content) : this.#guardBackup(content));
     if (file.kind === 'log') return;
-    this.#intact = archive.pathOf(file);
+    this.#verdicts = new Map([[archive.pathOf(file), true]]);
     this.isBackupDue = false;
   }
 
@@ -212,12 +240,18 @@ export class Retention {
     let bytes = 0;
     for await (const piece of content) {
       bytes += piece.length;
-      this.#backupBytes = Math.max(this.#backupBytes ?? 0, RETRY_GROWTH * bytes);
-      await this.#require({ bytes: piece.length, mayTruncateLog: false });
+      this.#compressionRatio = Math.max(this.#compressionRatio ?? 0, this.#ratioOf(RETRY_GROWTH * bytes));
+      await this.#require({ bytes: piece.length, mayTruncateLog: true });
       yield piece;
       this.#reservedBytes = Math.max(0, this.#reservedBytes - piece.length);
     }
-    this.#backupBytes = bytes;
+    this.#compressionRatio = this.#ratioOf(bytes);
+  }
+
+  /** The backup of a nearly empty store says nothing about how its data will compress. */
+  #ratioOf(backupBytes: number): number {
+    const { snapshotBytes = Infinity, marginBytes = 0 } = this.#options.disk ?? {};
+    return Math.min(1, backupBytes / Math.max(snapshotBytes, marginBytes));
   }
 
   async #require(demand: Demand): Promise<void> {

@@ -61,7 +61,8 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
   const disk = {
     files: null as number | null,
     marginBytes: 0,
-    snapshotBytes: Infinity,
+    snapshotBytes: 2 ** 20,
+    releaseMs: 0,
     detect: async () => {},
     async room() {
       if (disk.files === null) return null;
@@ -485,7 +486,7 @@ test("on the data's disk, the oldest backup goes first, and is reported until it
   await restarted.round(260);
   expect(restarted.schedule.status.shortened).toBe(schedule.status.shortened);
   disk.files = 100;
-  await round(410);
+  await round(510);
   expect(schedule.status.shortened).toBeNull();
 });
 
@@ -506,9 +507,18 @@ test('the data gets the space of the newest log without a leader, and the status
   [disk.files, driver.leading] = [1, false];
   await schedule.retention.makeRoom(FOR_DATA);
   expect(archived()).toHaveLength(1);
+  expect([schedule.status.lastArchiveAt, await at(null)]).toEqual([null, '210']);
   driver.leading = true;
   await round(250);
   expect([schedule.status.lastArchiveAt, await at(null)]).toEqual([210_000, '210']);
+});
+
+test('a file system that frees space late does not lose a backup at each check', async () => {
+  const { disk, files, schedule } = await withThreeBackups();
+  disk.releaseMs = 60_000;
+  disk.room = async () => ({ spareBytes: -1, reserveBytes: 0, negligibleBytes: 0 });
+  for (let check = 0; check < 3; check++) await schedule.retention.makeRoom(FOR_DATA);
+  expect(files('.backup')).toHaveLength(2);
 });
 
 test('a corrupt backup does not displace the last intact one', async () => {
@@ -519,7 +529,7 @@ test('a corrupt backup does not displace the last intact one', async () => {
   for (const second of [10, 110, 210, 220, 230, 240]) write(second);
   disk.files = 0;
   await schedule.retention.makeRoom(FOR_DATA);
-  await schedule.retention.prune(1);
+  await schedule.retention.prune(Infinity);
   rmSync(newest);
   expect([files('.backup').length, await at(null)]).toEqual([1, '240']);
 });
@@ -550,4 +560,6 @@ test.each([
   });
   await live(310, 320, 330, 340, 350);
   expect([schedule.status.problem, await at(null)]).toEqual([problem, restored]);
+  await live(510, 520, 530, 540, 550);
+  expect([schedule.status.problem, await at(null)]).toEqual([null, '550']);
 });

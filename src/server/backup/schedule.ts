@@ -112,8 +112,8 @@ export class BackupSchedule {
   #roundsToRetry = 0;
   /** Whether the newest log file is unreadable, so that only a new backup makes the present restorable. */
   #needsBackup = false;
-  /** Whether the archive ends before `#reached`, because the end of its log was removed for space. */
-  #isTruncated = false;
+  /** The removals from the end of the archived log that no survey has seen yet. */
+  #truncations = 0;
   /** Whether a write has found the target full since the last round began. */
   #wasFull = false;
   /** When this node last finished renewing the writer's note (its lease file), on the monotonic clock. */
@@ -138,10 +138,8 @@ export class BackupSchedule {
       ...options,
       archive: this.#archive,
       isOwn: async (catalogue) => (await compareHistory(this.#archive, catalogue, options)) !== 'other',
-      onRemoved: (truncatesLog) => {
-        this.#roundsToSurvey = 0;
-        this.#isTruncated ||= truncatesLog;
-      },
+      onRemoved: () => (this.#roundsToSurvey = 0),
+      onTruncation: () => this.#onTruncation(),
     });
   }
 
@@ -220,20 +218,21 @@ export class BackupSchedule {
     return messageOf(error);
   }
 
-  /** Pruning normally follows a backup, for which a full target has no space. */
-  async #pruneAfterFailure(): Promise<void> {
-    const { backupKeep } = this.#options.config;
-    // The next backup would displace the oldest one anyway.
-    const keep = this.#wasFull ? Math.max(1, backupKeep - 1) : backupKeep;
-    this.#wasFull = false;
-    await this.retention.prune(keep);
+  async #onTruncation(): Promise<void> {
+    this.#truncations++;
+    this.#reached = { last: 0, time: 0 };
+    this.#completeness.until = 0;
+    // Before the removal, the disk may have no space for this.
+    await this.#writeNote().catch(() => {});
   }
 
   async #round(): Promise<void> {
     const { config, driver, target, upToDate } = this.#options;
     await this.retention.maintain();
     if (config.requireBackupMarker) await checkMarker(target);
-    if ((this.#roundProblem ?? this.#backupProblem) !== null) await this.#pruneAfterFailure();
+    const fullAt = this.#wasFull ? driver.clockTime() : null;
+    this.#wasFull = false;
+    if ((this.#roundProblem ?? this.#backupProblem) !== null) await this.retention.prune(fullAt);
     const [time, clock] = [driver.now(), driver.clockTime()];
     // A node without a leader does not renew its lease as the writer, so that a node with a leader takes
     // over.
@@ -329,7 +328,7 @@ export class BackupSchedule {
   async #write(applied: Mark, clock: number): Promise<void> {
     const { config, driver } = this.#options;
     this.#writer = config.id;
-    if ((this.#roundsToSurvey-- <= 0 || this.#isTruncated) && !(await this.#survey())) return;
+    if ((this.#roundsToSurvey-- <= 0 || this.#truncations > 0) && !(await this.#survey())) return;
     const goal = await this.#proven(applied, clock);
     // A backup is also due if a skewed clock has dated the newest one far in the future.
     const isOld = Math.abs(applied.time - this.#backupTime) >= config.backupEveryMs;
@@ -348,7 +347,7 @@ export class BackupSchedule {
    */
   async #survey(): Promise<boolean> {
     // A backup that finishes during the listing may be missing from it.
-    const [hadBackup, wasTruncated] = [this.#backup !== null, this.#isTruncated];
+    const [hadBackup, truncations] = [this.#backup !== null, this.#truncations];
     const catalogue = await this.#archive.catalogue();
     if (!(await this.#options.upToDate())) return false;
     const history = await compareHistory(this.#archive, catalogue, this.#options);
@@ -366,8 +365,8 @@ export class BackupSchedule {
     this.#completeness.newest = catalogue.readings.at(-1) ?? null;
     const chains = catalogue.chains();
     const newest = chains.at(-1);
-    if (wasTruncated) {
-      this.#isTruncated = false;
+    if (truncations > 0 && truncations === this.#truncations) {
+      this.#truncations = 0;
       this.#cursor = null;
       this.#reached = { last: newest?.last ?? 0, time: newest?.time ?? 0 };
       this.#completeness.until = catalogue.completeUntil(this.#reached.time);
@@ -400,7 +399,7 @@ export class BackupSchedule {
       // again.
       this.#roundsToSurvey = 0;
     }
-    while (this.#cursor !== null && this.#cursor < goal.last && !this.#isTruncated) {
+    while (this.#cursor !== null && this.#cursor < goal.last && this.#truncations === 0) {
       const first = asIndex(this.#cursor + 1);
       const to = asIndex(Math.min(goal.last, this.#cursor + LOG_FILE_ENTRIES));
       const entries = await wal.read(first, to, LOG_FILE_BYTES);
@@ -426,6 +425,7 @@ export class BackupSchedule {
   }
 
   #reach({ last, time }: Mark): void {
+    if (this.#truncations > 0) return;
     this.#reached = { last: Math.max(last, this.#reached.last), time: Math.max(time, this.#reached.time) };
     this.#completeness.reach(this.#reached.time);
   }

@@ -85,6 +85,11 @@ export class DiskSpace {
     return this.#outage;
   }
 
+  get isReceivingSnapshot(): boolean {
+    const { fetching, restoring } = this.#options.node;
+    return (fetching ?? restoring) !== null;
+  }
+
   /** Begins the checks. */
   start(): void {
     void this.#check();
@@ -126,9 +131,8 @@ export class DiskSpace {
   /** A snapshot that is written or fetched uses the space that was kept for it, and is about to free more. */
   #hasTooLittle(): boolean {
     const { freeBytes, spareBytes, minimumBytes, reservation } = this.budget;
-    const { fetching, restoring } = this.#options.node;
     if (spareBytes >= 0) return false;
-    if (this.#belowThreshold || (reservation ?? fetching ?? restoring) === null) return true;
+    if (this.#belowThreshold || (reservation === null && !this.isReceivingSnapshot)) return true;
     return freeBytes + (reservation?.writtenBytes ?? 0) < minimumBytes;
   }
 
