@@ -7,6 +7,7 @@ import { oldGenerationBytes } from './heap-size.ts';
 import { nodeFlag, processFlag } from './node-flags.ts';
 import { memorySeenByNode } from './process-memory.ts';
 import { HEADROOM_BYTES } from './headroom.ts';
+import { type Sweepable, Sweeper } from './sweeper.ts';
 
 const MIB: number = 2 ** 20;
 /** Allocating this much off-heap starts a collection. The memory is never touched. */
@@ -35,6 +36,7 @@ type GarbageCollector = (options?: object) => void;
 
 let collected: Collected = { count: 0, aliveBytes: 0 };
 let observer: PerformanceObserver | null = null;
+let sweeper: Sweeper | undefined;
 let exposedGc: GarbageCollector | undefined;
 
 /** Bytes of the old generation, where data live. V8 allows {@link HEADROOM_BYTES} more. */
@@ -86,10 +88,16 @@ export function watchCollections(): void {
   if (observer !== null) return;
   collected = { count: 0, aliveBytes: heapUse().used };
   observer = new PerformanceObserver((list) => {
-    if (list.getEntries().some(isFullCollection))
-      collected = { count: collected.count + 1, aliveBytes: heapUse().used };
+    if (!list.getEntries().some(isFullCollection)) return;
+    collected = { count: collected.count + 1, aliveBytes: heapUse().used };
+    sweeper?.sweepSoon();
   });
   observer.observe({ entryTypes: ['gc'] });
+}
+
+/** Sweeps `memory` after each blocking collection, and after those that {@link watchCollections} sees. */
+export function sweepAfterCollections(memory: Sweepable): void {
+  sweeper = new Sweeper(memory);
 }
 
 /** Makes V8 start an incremental collection. */
@@ -110,9 +118,11 @@ export function useWholeHeap(): void {
 export function collect(pages: 'keep' | 'shrink' = 'keep'): void {
   const gc = garbageCollector();
   useWholeHeap();
+  sweeper?.clearKeptObjects();
   if (pages === 'keep') gc();
   else gc({ type: 'major', execution: 'sync', flavor: 'last-resort' });
   collected = { count: collected.count + 1, aliveBytes: heapUse().used };
+  sweeper?.sweepNow();
 }
 
 /** Collects the young generation, which takes about a millisecond. */

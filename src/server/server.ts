@@ -10,7 +10,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
-import { heapBytes } from '../memory/heap.ts';
+import { heapBytes, sweepAfterCollections } from '../memory/heap.ts';
 import { NodeCapacity } from '../memory/node-capacity.ts';
 import { collectWhenIdle, collectWhenNextIdle } from '../memory/idle-collector.ts';
 import { EMPTY_NODE_BYTES } from '../memory/minimum.ts';
@@ -109,6 +109,8 @@ import { NodeTls } from './tls/node-tls.ts';
 import type { History } from './watch/history.ts';
 import { Retention } from './watch/retention.ts';
 import { allocating, limitGarbage } from '../memory/garbage.ts';
+import { BlockPages } from '../store/keyspace/block-pages.ts';
+import { moveBlocksTo } from '../store/types/block.ts';
 import { meter } from '../store/base/meter.ts';
 import { type HostPort, httpUrlOf } from './addresses.ts';
 import { HEADROOM_BYTES } from '../memory/headroom.ts';
@@ -297,6 +299,9 @@ class Server {
     this.#idleCollector = collectWhenIdle(store);
     const memoryBytes = this.#config.memory ?? defaultMemory(heapBytes());
     limitGarbage(memoryBytes);
+    const blockPages = new BlockPages();
+    moveBlocksTo(blockPages);
+    sweepAfterCollections(blockPages);
     meter.beforeLarge = (bytes) => {
       this.#heap.allocated += bytes;
       allocating(bytes);

@@ -453,11 +453,12 @@ const runBitOp: Run = (context, args, reply) => {
   meter.charge(longest);
   result.grow(longest);
   combine(compute, sources, result);
-  const existed = keyspace.getForWrite(to, now) !== undefined;
+  const replaced = keyspace.getForWrite(to, now);
+  if (replaced?.type === 'string' && replaced.value instanceof Bytes) replaced.value.retire();
   if (result.length > 0) {
     keyspace.set(to, stringOf(result), 0);
     context.notify('$', 'set', to);
-  } else if (existed) removeKey(context, to);
+  } else if (replaced !== undefined) removeKey(context, to);
   reply.integer(result.length);
 };
 

@@ -58,5 +58,7 @@ export function putString(context: Context, key: string, entry: Entry | undefine
  * itself.
  */
 export function stringOf(bytes: Bytes): PlainString {
-  return bytes.length <= TEXT_BYTES_MAX ? bytes.toString() : bytes;
+  if (bytes.length > TEXT_BYTES_MAX) return bytes;
+  if (bytes !== scratch) bytes.retire();
+  return bytes.toString();
 }

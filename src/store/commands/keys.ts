@@ -15,6 +15,7 @@ import {
   someKeys,
 } from '../scripts/costs.ts';
 import { bytesOf, forkOf, typeOf } from '../types/value.ts';
+import { promoteYoungBlocks } from '../types/block.ts';
 import { rejectLock } from './locks.ts';
 import { OptionReader } from './option-reader.ts';
 import { ALL_KEYS, NO_KEYS, TWO_KEYS } from './positions.ts';
@@ -304,6 +305,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
   const taken = entry !== undefined && target.getForWrite(to, now) !== undefined;
   if (entry === undefined || (!replace && taken)) return reply.integer(0);
   databases.copiedBytes += bytesOf(to, entry.value);
+  promoteYoungBlocks();
   target.set(to, forkOf(entry.value), entry.expiresAt);
   if (taken) notifyNew(target, to);
   target.notify('g', 'copy_to', to);

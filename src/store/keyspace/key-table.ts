@@ -15,7 +15,7 @@ import type { Collection } from '../types/collection.ts';
 import { Lock } from '../types/lock.ts';
 import { PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
 import { BucketSizes } from './bucket-sizes.ts';
-import type { Address } from './cells.ts';
+import type { Address } from '../base/cells.ts';
 import { bucketOf, RANK_COUNT } from './scan-order.ts';
 import type { StoredString } from './stored-string.ts';
 import { ExpiryHeap } from './expiry-heap.ts';

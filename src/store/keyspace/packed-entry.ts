@@ -2,7 +2,7 @@ import { invariant } from '../base/invariant.ts';
 import type { Collection, CollectionType, Expiring } from '../types/collection.ts';
 import { collectionOf, PACKED_TYPES } from '../types/registry.ts';
 import type { Value } from '../types/value.ts';
-import type { Address } from './cells.ts';
+import type { Address } from '../base/cells.ts';
 import { type Entry, HeapEntry } from './entry.ts';
 import type { EntryTable } from './entry-table.ts';
 import type { PackedTable } from './packed-table.ts';

@@ -1,5 +1,5 @@
 /** The expiry times of packed keys: a min-heap in typed arrays. Each key stores its position in the heap. */
-import type { Address } from './cells.ts';
+import type { Address } from '../base/cells.ts';
 
 /** A 4-ary heap updates the stored positions of half as many keys as a binary one. */
 const CHILDREN = 4;

@@ -7,7 +7,7 @@
  * a key that finds no free slot within it is rejected, and stays on the heap.
  */
 import { BucketSizes } from './bucket-sizes.ts';
-import type { Address } from './cells.ts';
+import type { Address } from '../base/cells.ts';
 import { BUCKET_COUNT, bucketOf, endIndexOf, firstIndexOf, hasRankIn, indexOfHash } from './scan-order.ts';
 
 const SLOTS_MIN = 8;

@@ -17,7 +17,7 @@ import { writeLatin1 } from '../base/latin1.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { PACKED_KIND, type PackedValue } from '../types/collection.ts';
 import { KEY_OVERHEAD_BYTES, type Value } from '../types/value.ts';
-import { type Address, cellBytesFor, Cells, type Page } from './cells.ts';
+import { type Address, cellBytesFor, Cells, type Page } from '../base/cells.ts';
 import { PackedExpiryHeap, unsuspended } from './packed-expiry-heap.ts';
 import { PackedIndex } from './packed-index.ts';
 import { bucketOf } from './scan-order.ts';

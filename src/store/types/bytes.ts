@@ -17,6 +17,7 @@
  * nodes, because snapshots omit such chunks. Charges may therefore depend on `isZeros`, but not on `chunk`.
  */
 import { type ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
+import { Block } from './block.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
 import type { Integer } from '../base/integer.ts';
 import { writeLatin1 } from '../base/latin1.ts';
@@ -26,11 +27,16 @@ import { COPIED_PER_STEP, VISIT_STEPS } from '../base/steps.ts';
 /** The unit of copy-on-write after a fork, and the minimum memory that setting a single bit takes. */
 export const CHUNK_BYTES = 4096;
 
-interface Chunk {
+class Chunk extends Block {
   readonly mark: object;
-  readonly bytes: Buffer;
   /** Null if the chunk has changed since this was last computed. */
-  isZeros: boolean | null;
+  isZeros: boolean | null = null;
+
+  constructor(mark: object, original: Chunk | null) {
+    super(CHUNK_BYTES);
+    this.mark = mark;
+    this.bytes.set(original?.view() ?? ZEROS, this.offset);
+  }
 }
 
 /** Results that were computed from a value. */
@@ -99,21 +105,22 @@ export class Bytes implements Collection {
 
   /** Returns the byte at `index`, or 0 if it is out of range. */
   at(index: number): number {
-    return this.#chunks[Math.floor(index / CHUNK_BYTES)]?.bytes[index % CHUNK_BYTES] ?? 0;
+    const chunk = this.#chunks[Math.floor(index / CHUNK_BYTES)];
+    return chunk?.bytes[chunk.offset + (index % CHUNK_BYTES)] ?? 0;
   }
 
   /**
    * Returns the chunk with this index, or null if it is unallocated (all zeros). Callers must not change or
-   * keep the buffer.
+   * keep the buffer: see {@link Block.view}.
    */
   chunk(at: number): Buffer | null {
-    return this.#chunks[at]?.bytes ?? null;
+    return this.#chunks[at]?.view() ?? null;
   }
 
   /** Whether the chunk with this index holds only zeros, allocated or not. */
   isZeros(at: number): boolean {
     const chunk = this.#chunks[at] ?? null;
-    return chunk === null || (chunk.isZeros ??= chunk.bytes.equals(ZEROS));
+    return chunk === null || (chunk.isZeros ??= chunk.view().equals(ZEROS));
   }
 
   /** The bytes from `from` to before `to` as a byte string. Both must be between 0 and the length. */
@@ -123,8 +130,9 @@ export class Bytes implements Collection {
     const first = Math.floor(from / CHUNK_BYTES);
     const last = Math.floor((end - 1) / CHUNK_BYTES);
     if (first === last) {
-      const start = first * CHUNK_BYTES;
-      return (this.chunk(first) ?? ZEROS).latin1Slice(from - start, end - start);
+      const chunk = this.#chunks[first];
+      const start = first * CHUNK_BYTES - (chunk?.offset ?? 0);
+      return (chunk?.bytes ?? ZEROS).latin1Slice(from - start, end - start);
     }
     chargeForCopy(end - from);
     const all = Buffer.allocUnsafeSlow(end - from);
@@ -165,7 +173,9 @@ export class Bytes implements Collection {
     else {
       if (this.#chunks.length > 1) this.#chunks = [first];
       first.isZeros = null;
-      if (text.length < this.#length) first.bytes.fill(0, Math.min(text.length, CHUNK_BYTES));
+      const { bytes, offset } = first;
+      if (text.length < this.#length)
+        bytes.fill(0, offset + Math.min(text.length, CHUNK_BYTES), offset + CHUNK_BYTES);
     }
     this.#shared = false;
     this.#cache = null;
@@ -188,7 +198,9 @@ export class Bytes implements Collection {
     this.grow(index + 1);
     const at = Math.floor(index / CHUNK_BYTES);
     const isNeeded = meter.ignoresLayout ? byte !== this.at(index) : byte !== 0 || this.chunk(at) !== null;
-    if (isNeeded) this.writable(at)[index % CHUNK_BYTES] = byte;
+    if (!isNeeded) return;
+    const { bytes, offset } = this.#ownChunk(at);
+    bytes[offset + (index % CHUNK_BYTES)] = byte;
   }
 
   /** Writes the characters of a byte string at `offset`, and extends the value if needed. */
@@ -198,24 +210,32 @@ export class Bytes implements Collection {
       meter.progress(CHUNK_BYTES / COPIED_PER_STEP);
       const place = (offset + done) % CHUNK_BYTES;
       const piece = text.slice(done, done + CHUNK_BYTES - place);
-      writeLatin1(this.writable(Math.floor((offset + done) / CHUNK_BYTES)), place, piece);
+      const chunk = this.#ownChunk(Math.floor((offset + done) / CHUNK_BYTES));
+      writeLatin1(chunk.bytes, chunk.offset + place, piece);
       done += piece.length;
     }
   }
 
-  /** Returns a chunk for writing. Bytes after the value's length must stay zero. */
+  /** Returns a chunk for writing: see {@link Block.view}. Bytes after the value's length must stay zero. */
   writable(at: number): Buffer {
+    return this.#ownChunk(at).view();
+  }
+
+  /** See {@link Block.retire}. */
+  retire(): void {
+    for (const chunk of this.#chunks) chunk?.retire();
+  }
+
+  #ownChunk(at: number): Chunk {
     this.#own();
     const chunk = this.#chunks[at] ?? null;
     if (chunk !== null && chunk.mark === this.#mark) {
       chunk.isZeros = null;
-      return chunk.bytes;
+      return chunk;
     }
     if (this.#isForked) meter.charge(CHUNK_MEMORY_BYTES);
-    const bytes = Buffer.alloc(CHUNK_BYTES);
-    chunk?.bytes.copy(bytes);
-    this.#chunks[at] = { mark: this.#mark, bytes, isZeros: null };
-    return bytes;
+    chunk?.retire();
+    return (this.#chunks[at] = new Chunk(this.#mark, chunk));
   }
 
   /** Call before every change. */

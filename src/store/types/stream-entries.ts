@@ -1,5 +1,5 @@
 /**
- * The entries of one stream node, packed into a buffer outside the heap.
+ * The entries of one stream node, packed into a block outside the heap.
  *
  * ```
  * entry := length  (2 × milliseconds + own)  sequence  [count  field*]  value*     length: of the rest
@@ -10,10 +10,11 @@
  * first id. `own` is 1 if the entry has other fields than the node. An entry that is long, or whose id does
  * not fit these numbers, stays an object. Replies then share its strings instead of copying them.
  *
- * A fork shares the buffer and takes over its free space, so appending after a fork copies nothing. The
+ * A fork shares the block and takes over its free space, so appending after a fork copies nothing. The
  * layout is private to this process: snapshots have their own (`stream-codec.ts`).
  */
 import { writeLatin1 } from '../base/latin1.ts';
+import { Block } from './block.ts';
 import { idAfter, millisecondsAfter, sequenceOf, type StreamId } from './stream-id.ts';
 
 /** An entry. Immutable. */
@@ -29,13 +30,13 @@ export interface StreamEntry {
 const PACKED_BYTES_MAX = 4096;
 const PACKED_NUMBER_MAX: number = 2 ** 51;
 const OBJECT_REFERENCE_BYTES = 2;
-/** Free space that is added to each estimate of a buffer's size. */
+/** Free space that is added to each estimate of a block's size. */
 const SPARE_BYTES = 64;
 /** Approximate memory of an entry that is an object and of each of its strings, besides their characters. */
 const ENTRY_OVERHEAD_BYTES = 136;
 const STRING_OVERHEAD_BYTES = 28;
 
-const NO_BYTES: Buffer = Buffer.alloc(0);
+const NO_BYTES = new Block(0);
 
 export class StreamEntries {
   /** Id and fields of the first entry that the node ever had. */
@@ -47,7 +48,7 @@ export class StreamEntries {
   #objectBytes = 0;
   /** The part of `objectBytes` for entries that are kept as objects. */
   #keptBytes = 0;
-  #buffer = NO_BYTES;
+  #block = NO_BYTES;
   /** The entries are between `start` and `end`. Only this object may write from `end` up to `limit`. */
   #start = 0;
   #end = 0;
@@ -82,7 +83,7 @@ export class StreamEntries {
     fork.#size = this.#size;
     fork.#objectBytes = this.#objectBytes;
     fork.#keptBytes = this.#keptBytes;
-    fork.#buffer = this.#buffer;
+    fork.#block = this.#block;
     fork.#start = this.#start;
     fork.#end = this.#end;
     fork.#limit = this.#limit;
@@ -96,11 +97,11 @@ export class StreamEntries {
 
   /** Number of entries with lower ids. With `inclusive`, an entry with this id counts too. */
   countBefore(id: StreamId, inclusive = false): number {
-    const buffer = this.#buffer;
+    const buffer = this.#block.bytes;
     // Numbers that are rounded here are above those of all packed entries.
     const milliseconds = millisecondsAfter(this.first, id);
     const sequence = sequenceOf(id) + (inclusive ? 1 : 0);
-    position = this.#start;
+    position = this.#block.offset + this.#start;
     for (let count = 0; count < this.#size; count++) {
       const length = readVarint(buffer);
       if (length === 0) {
@@ -118,18 +119,20 @@ export class StreamEntries {
 
   /** The id of the entry at an index, which must exist. */
   idAt(index: number): StreamId {
-    const buffer = this.#buffer;
-    position = this.#skip(this.#start, index);
+    const buffer = this.#block.bytes;
+    position = this.#block.offset + this.#skip(this.#start, index);
     if (readVarint(buffer) === 0) return this.#readObject().id;
     return idAfter(this.first, Math.floor(readVarint(buffer) / 2), readVarint(buffer));
   }
 
   /** Unpacks the entries from index `from` to before `to`. */
   slice(from = 0, to: number = this.#size): StreamEntry[] {
-    const buffer = this.#buffer;
-    const start = this.#skip(this.#start, from);
+    const { bytes: buffer, offset } = this.#block;
+    const first = this.#skip(this.#start, from);
+    const start = offset + first;
+    const end = offset + (to === this.#size ? this.#end : this.#skip(first, to - from));
     // One native copy and substrings of it are faster than a copy of each string.
-    const text = buffer.latin1Slice(start, to === this.#size ? this.#end : this.#skip(start, to - from));
+    const text = buffer.latin1Slice(start, end);
     const entries: StreamEntry[] = [];
     position = start;
     for (let at = 0; at < to - from; at++) {
@@ -147,19 +150,19 @@ export class StreamEntries {
     return entries;
   }
 
-  /** Returns the offset of the entry that is `count` entries after the one at `offset`. */
+  /** Returns the offset in the block of the entry that is `count` entries after the one at `offset`. */
   #skip(offset: number, count: number): number {
-    const buffer = this.#buffer;
-    position = offset;
+    const buffer = this.#block.bytes;
+    position = this.#block.offset + offset;
     for (let left = count; left > 0; left--) {
       const length = readVarint(buffer);
       position += length === 0 ? 1 : length;
     }
-    return position;
+    return position - this.#block.offset;
   }
 
   #readObject(): StreamEntry {
-    return this.#objects?.[this.#buffer[position++] ?? 0] as StreamEntry;
+    return this.#objects?.[this.#block.bytes[position++] ?? 0] as StreamEntry;
   }
 
   // --- Writing ---------------------------------------------------------------------------------------------
@@ -212,18 +215,19 @@ export class StreamEntries {
       if (this.#isShared) this.#reallocate(this.#end - this.#start);
       const start = this.#skip(this.#start, from);
       const end = this.#skip(start, count);
-      this.#buffer.copyWithin(start, end, this.#end);
+      const { bytes, offset } = this.#block;
+      bytes.copyWithin(offset + start, offset + end, offset + this.#end);
       this.#end -= end - start;
     }
     this.#size -= count;
     const used = this.#end - this.#start;
-    if (this.#buffer.length > 3 * used + 2 * SPARE_BYTES) this.#reallocate(used);
+    if (this.#block.length > 3 * used + 2 * SPARE_BYTES) this.#reallocate(used);
   }
 
   /** Releases the free space, unless there is little. */
   shrink(): void {
     const used = this.#end - this.#start;
-    if (this.#buffer.length > used + 2 * SPARE_BYTES) this.#reallocate(used);
+    if (this.#block.length > used + 2 * SPARE_BYTES) this.#reallocate(used);
   }
 
   /** Allocates as much space as the full node before this one has used, which usually avoids growing. */
@@ -231,22 +235,28 @@ export class StreamEntries {
     this.#reallocate(previous.#end - previous.#start + SPARE_BYTES);
   }
 
+  /** See {@link Block.retire}. */
+  retire(): void {
+    this.#block.retire();
+  }
+
   /** Adds space for `bytes` at the end, sets `position` to it, and returns the buffer. */
   #append(bytes: number): Buffer {
     if (this.#end + bytes > this.#limit)
       this.#reallocate(2 * (this.#end - this.#start) + bytes + SPARE_BYTES);
-    position = this.#end;
+    position = this.#block.offset + this.#end;
     this.#end += bytes;
-    return this.#buffer;
+    return this.#block.bytes;
   }
 
   #reallocate(capacity: number): void {
-    // Not from Node's pool, because a slice would keep the whole pool in memory.
-    const buffer = Buffer.allocUnsafeSlow(capacity);
+    this.retire();
+    const block = new Block(capacity);
+    const { bytes, offset } = this.#block;
     const used = this.#end - this.#start;
-    if (used > 0) this.#buffer.copy(buffer, 0, this.#start, this.#end);
+    if (used > 0) bytes.copy(block.bytes, block.offset, offset + this.#start, offset + this.#end);
     this.#end = used;
-    this.#buffer = buffer;
+    this.#block = block;
     this.#start = 0;
     this.#limit = capacity;
     this.#isShared = false;

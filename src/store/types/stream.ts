@@ -271,6 +271,7 @@ export class Stream implements Collection {
 
   #removeNode(at: number, node: StreamNode): void {
     this.#nodes.deleteAt(at);
+    node.entries.retire();
     if (this.#radixNodes !== null) this.#radixNodes -= radixNodesAdded(this.#nodes, node.first);
     // The space that the last node has reserved is not counted, so a short stream must not keep it.
     if (this.#nodes.size === 1) this.#nodes.at(0)?.entries.shrink();

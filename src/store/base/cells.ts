@@ -1,6 +1,6 @@
 /**
- * A slab allocator for packed keys, which are stored outside the V8 heap. Each takes one cell. Cells come in
- * a few size classes, in pages that the garbage collector does not scan.
+ * A slab allocator for packed keys and blocks, which are stored outside the V8 heap. Each takes one cell.
+ * Cells come in a few size classes, in pages that the garbage collector does not scan.
  *
  * The cells of a size class have no gaps, because the last cell is moved into the place of a freed one. So
  * memory never fragments and needs no compaction, and pages are released as soon as the data shrinks.
@@ -67,6 +67,11 @@ export class Cells {
   readonly #freeNumbers: number[] = [];
   /** Indexed by cell size / 8. */
   readonly #classes: (SizeClass | undefined)[] = [];
+  readonly #onDropped: ((page: Page) => void) | undefined;
+
+  constructor(onDropped?: (page: Page) => void) {
+    this.#onDropped = onDropped;
+  }
 
   /** Whether the addresses are used up, at 128 GiB. */
   get isFull(): boolean {
@@ -120,9 +125,11 @@ export class Cells {
     return page;
   }
 
-  #drop({ first, bytes }: Page): void {
+  #drop(page: Page): void {
+    const { first, bytes } = page;
     this.#pages[first >>> CELL_BITS] = undefined;
     this.#freeNumbers.push(first >>> CELL_BITS);
     this.pageBytes -= bytes.length;
+    this.#onDropped?.(page);
   }
 }
