@@ -24,18 +24,28 @@ import { writeLatin1 } from '../base/latin1.ts';
 import { meter } from '../base/meter.ts';
 import { COPIED_PER_STEP, VISIT_STEPS } from '../base/steps.ts';
 
-/** The unit of copy-on-write after a fork, and the minimum memory that setting a single bit takes. */
+/** The unit of copy-on-write after a fork, and the memory that setting a single bit can take. */
 export const CHUNK_BYTES = 4096;
 
+/** Omits zeros at its end, so that the last chunk of a value takes about as much memory as it counts as. */
 class Chunk extends Block {
   readonly mark: object;
   /** Null if the chunk has changed since this was last computed. */
   isZeros: boolean | null = null;
 
-  constructor(mark: object, original: Chunk | null) {
-    super(CHUNK_BYTES);
+  constructor(mark: object, length: number, original: Chunk | null) {
+    super(Math.max(length, original?.length ?? 0));
     this.mark = mark;
-    this.bytes.set(original?.view() ?? ZEROS, this.offset);
+    const { bytes, offset } = this;
+    if (original?.length !== this.length) bytes.fill(0, offset, offset + this.length);
+    if (original !== null) bytes.set(original.view(), offset);
+  }
+
+  /** Like `view`, with the omitted zeros. The next call may overwrite the result. */
+  padded(): Buffer {
+    if (this.length === CHUNK_BYTES) return this.view();
+    PADDED.set(this.view());
+    return PADDED.fill(0, this.length);
   }
 }
 
@@ -49,7 +59,11 @@ interface Cache {
 const CHUNK_MEMORY_BYTES: number = CHUNK_BYTES + 256;
 const REFERENCE_BYTES = 8;
 
+/** The free space that a short chunk gets when its value grows. */
+const SPARE_BYTES = 256;
+
 const ZEROS = Buffer.alloc(CHUNK_BYTES);
+const PADDED = Buffer.alloc(CHUNK_BYTES);
 
 export class Bytes implements Collection {
   readonly type = 'string';
@@ -105,22 +119,23 @@ export class Bytes implements Collection {
 
   /** Returns the byte at `index`, or 0 if it is out of range. */
   at(index: number): number {
-    const chunk = this.#chunks[Math.floor(index / CHUNK_BYTES)];
-    return chunk?.bytes[chunk.offset + (index % CHUNK_BYTES)] ?? 0;
+    const chunk = this.#chunks[Math.floor(index / CHUNK_BYTES)] ?? null;
+    const place = index % CHUNK_BYTES;
+    return chunk === null || place >= chunk.length ? 0 : (chunk.bytes[chunk.offset + place] ?? 0);
   }
 
   /**
    * Returns the chunk with this index, or null if it is unallocated (all zeros). Callers must not change or
-   * keep the buffer: see {@link Block.view}.
+   * keep the buffer: see {@link Chunk.padded}.
    */
   chunk(at: number): Buffer | null {
-    return this.#chunks[at]?.view() ?? null;
+    return this.#chunks[at]?.padded() ?? null;
   }
 
   /** Whether the chunk with this index holds only zeros, allocated or not. */
   isZeros(at: number): boolean {
     const chunk = this.#chunks[at] ?? null;
-    return chunk === null || (chunk.isZeros ??= chunk.view().equals(ZEROS));
+    return chunk === null || (chunk.isZeros ??= chunk.padded().equals(ZEROS));
   }
 
   /** The bytes from `from` to before `to` as a byte string. Both must be between 0 and the length. */
@@ -130,9 +145,11 @@ export class Bytes implements Collection {
     const first = Math.floor(from / CHUNK_BYTES);
     const last = Math.floor((end - 1) / CHUNK_BYTES);
     if (first === last) {
-      const chunk = this.#chunks[first];
-      const start = first * CHUNK_BYTES - (chunk?.offset ?? 0);
-      return (chunk?.bytes ?? ZEROS).latin1Slice(from - start, end - start);
+      const chunk = this.#chunks[first] ?? null;
+      const start = first * CHUNK_BYTES;
+      return chunk !== null && end - start <= chunk.length
+        ? chunk.bytes.latin1Slice(chunk.offset + from - start, chunk.offset + end - start)
+        : (chunk?.padded() ?? ZEROS).latin1Slice(from - start, end - start);
     }
     chargeForCopy(end - from);
     const all = Buffer.allocUnsafeSlow(end - from);
@@ -173,9 +190,8 @@ export class Bytes implements Collection {
     else {
       if (this.#chunks.length > 1) this.#chunks = [first];
       first.isZeros = null;
-      const { bytes, offset } = first;
-      if (text.length < this.#length)
-        bytes.fill(0, offset + Math.min(text.length, CHUNK_BYTES), offset + CHUNK_BYTES);
+      const { bytes, offset, length } = first;
+      if (text.length < Math.min(this.#length, length)) bytes.fill(0, offset + text.length, offset + length);
     }
     this.#shared = false;
     this.#cache = null;
@@ -216,7 +232,7 @@ export class Bytes implements Collection {
     }
   }
 
-  /** Returns a chunk for writing: see {@link Block.view}. Bytes after the value's length must stay zero. */
+  /** Returns a chunk for writing: see {@link Block.view}. Write nothing after the value's length. */
   writable(at: number): Buffer {
     return this.#ownChunk(at).view();
   }
@@ -229,13 +245,17 @@ export class Bytes implements Collection {
   #ownChunk(at: number): Chunk {
     this.#own();
     const chunk = this.#chunks[at] ?? null;
-    if (chunk !== null && chunk.mark === this.#mark) {
+    const isOwn = chunk !== null && chunk.mark === this.#mark;
+    const needed = Math.min(CHUNK_BYTES, this.#length - at * CHUNK_BYTES);
+    if (isOwn && chunk.length >= needed) {
       chunk.isZeros = null;
       return chunk;
     }
-    if (this.#isForked) meter.charge(CHUNK_MEMORY_BYTES);
+    // Extending a chunk is free, because its length differs between nodes.
+    if (this.#isForked && !isOwn) meter.charge(CHUNK_MEMORY_BYTES);
     chunk?.retire();
-    return (this.#chunks[at] = new Chunk(this.#mark, chunk));
+    const length = isOwn ? Math.min(CHUNK_BYTES, needed + SPARE_BYTES) : needed;
+    return (this.#chunks[at] = new Chunk(this.#mark, length, chunk));
   }
 
   /** Call before every change. */

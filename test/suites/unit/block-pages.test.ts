@@ -112,15 +112,35 @@ test.each([
   ['a result of BITOP', ['BITOP', 'NOT', 'result', 'b']],
 ])('the short-lived blocks of %s take no pages', (_name, args) => {
   const harness = new Harness();
-  harness.run('SETBIT', 'b', '50000', '1');
+  harness.run('SETBIT', 'b', '65535', '1');
   for (let at = 0; at < 4 * YOUNG_BLOCKS_MAX; at++) harness.run(...args);
   expect(pages.bytes).toBeLessThanOrEqual(4 * CHUNK_BYTES);
+});
+
+test('a mutable string takes no memory for the rest of its last chunk', () => {
+  const bytes = new Bytes();
+  bytes.set(CHUNK_BYTES + 15, 1);
+  promoteYoungBlocks();
+  expect(pages.bytes).toBeLessThan(CHUNK_BYTES / 8);
+});
+
+test('a short chunk reads as zeros after its end, and grows without a charge', () => {
+  const [bytes, neighbor] = [new Bytes(), new Bytes()];
+  bytes.fork();
+  for (const each of [bytes, neighbor]) each.write(0, 'x'.repeat(32));
+  promoteYoungBlocks();
+  bytes.grow(100);
+  expect([bytes.at(32), bytes.slice(31, 34)]).toEqual([0, 'x\0\0']);
+  meter.left = 0;
+  onTestFinished(() => meter.turnOff());
+  bytes.set(33, 1);
+  expect([bytes.slice(31, 35), neighbor.toString()]).toEqual(['x\0\x01\0', 'x'.repeat(32)]);
 });
 
 test('the blocks that only a copy keeps are moved to the pages', () => {
   const harness = new Harness();
   for (let at = 0; at < 100; at++) {
-    harness.run('SETBIT', 'b', `${50_000 + at}`, '1');
+    harness.run('SETBIT', 'b', `${65_535 - at}`, '1');
     harness.run('COPY', 'b', `copy:${at}`);
   }
   expect(pages.bytes).toBeGreaterThanOrEqual(100 * CHUNK_BYTES);
