@@ -4,6 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { cgroupMemoryLimit } from './cgroup.ts';
 import { tooLittleMemory } from './minimum.ts';
 import {
+  allocatorVariables,
   defaultMemory,
   heapFlags,
   memoryFor,
@@ -85,4 +86,11 @@ test('a node needs a container of 96 MiB and a heap of 32 MiB', () => {
     1,
     expect.stringContaining('limited to 28 MiB, and a node needs at least 32'),
   ]);
+});
+
+test('a string is either on the heap, or long enough for a mapping of its own', () => {
+  const bytes = Buffer.alloc(Number(allocatorVariables(2 ** 32)['MALLOC_MMAP_THRESHOLD_']) - 1);
+  const before = process.memoryUsage().external;
+  const strings = Array.from({ length: 8 }, () => bytes.toString('latin1'));
+  expect(process.memoryUsage().external - before).toBeLessThan(strings[0]!.length);
 });

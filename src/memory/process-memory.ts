@@ -31,16 +31,18 @@ const MEMORY_STEP: number = 32 * MIB;
 const SMALL_NODE_BYTES: number = 1024 * MIB;
 /** The size of the buffers that Node reads sockets into. */
 const SOCKET_BUFFER_BYTES: number = 64 * 1024;
+/** Node stores strings outside V8's heap from a little above this length on. Nothing compacts them there. */
+const EXTERNAL_STRING_BYTES = 1_000_000;
 
 /**
  * Returns environment variables for glibc. It returns freed blocks to the system reliably only if they reach
  * its mmap threshold, which it otherwise raises with each large buffer that is freed.
  */
 export function allocatorVariables(memory: number): Record<string, string> {
-  const threshold = memory < SMALL_NODE_BYTES ? SOCKET_BUFFER_BYTES : 2 * MIB;
+  const isSmall = memory < SMALL_NODE_BYTES;
   return {
-    MALLOC_MMAP_THRESHOLD_: `${threshold}`,
-    MALLOC_TRIM_THRESHOLD_: `${4 * threshold}`,
+    MALLOC_MMAP_THRESHOLD_: `${isSmall ? SOCKET_BUFFER_BYTES : EXTERNAL_STRING_BYTES}`,
+    MALLOC_TRIM_THRESHOLD_: `${isSmall ? 4 * SOCKET_BUFFER_BYTES : 8 * MIB}`,
     // In an arena of its own, each thread would keep what V8's compiler has freed, and reserve 64 MiB of
     // address space.
     MALLOC_ARENA_MAX: '1',
