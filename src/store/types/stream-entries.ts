@@ -203,13 +203,8 @@ export class StreamEntries {
 
   /** Removes `count` entries from index `from` on. */
   remove(from: number, count: number): void {
-    for (const entry of this.slice(from, from + count)) {
-      const objectBytes = this.#objectBytesOf(entry.fields, entry.values);
-      this.#objectBytes -= objectBytes;
-      if (this.#objects?.includes(entry) !== true) continue;
-      this.#objects = this.#objects.with(this.#objects.indexOf(entry), null);
-      this.#keptBytes -= objectBytes;
-    }
+    position = this.#block.offset + this.#skip(this.#start, from);
+    for (let left = count; left > 0; left--) this.#uncountEntry();
     if (from === 0) this.#start = this.#skip(this.#start, count);
     else {
       if (this.#isShared) this.#reallocate(this.#end - this.#start);
@@ -222,6 +217,30 @@ export class StreamEntries {
     this.#size -= count;
     const used = this.#end - this.#start;
     if (this.#block.length > 3 * used + 2 * SPARE_BYTES) this.#reallocate(used);
+  }
+
+  /** Subtracts the entry at `position` from the sizes, without unpacking it, and drops its object. */
+  #uncountEntry(): void {
+    const buffer = this.#block.bytes;
+    const length = readVarint(buffer);
+    if (length === 0) {
+      const entry = this.#readObject();
+      const objectBytes = this.#objectBytesOf(entry.fields, entry.values);
+      this.#objectBytes -= objectBytes;
+      this.#keptBytes -= objectBytes;
+      this.#objects &&= this.#objects.with(this.#objects.indexOf(entry), null);
+      return;
+    }
+    const end = position + length;
+    const hasOwnFields = readVarint(buffer) % 2 === 1;
+    readVarint(buffer);
+    if (hasOwnFields) readVarint(buffer);
+    this.#objectBytes -= ENTRY_OVERHEAD_BYTES;
+    while (position < end) {
+      const characters = readVarint(buffer);
+      this.#objectBytes -= STRING_OVERHEAD_BYTES + characters;
+      position += characters;
+    }
   }
 
   /** Releases the free space, unless there is little. */
