@@ -2,6 +2,7 @@
 import { meter, SLOT_BYTES } from './base/meter.ts';
 import type { Databases } from './keyspace/databases.ts';
 import type { Entry } from './keyspace/entry.ts';
+import type { KeySet } from './keyspace/keys-by-lease.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import { type Claim, CLAIM_BYTES, Lock } from './types/lock.ts';
 import type { StateView } from './replicated-state.ts';
@@ -63,7 +64,7 @@ export function endLease(store: StateView, id: number, now: number): number {
  * those of slots that this shard does not own: only their owner may change them. Also leaves out those of
  * locked slots, for which the lease is ended again when they are unlocked.
  */
-function inOrder({ shard }: StateView, keys: ReadonlySet<string>, id: number): string[] {
+function inOrder({ shard }: StateView, keys: KeySet, id: number): string[] {
   meter.charge(2 * SLOT_BYTES * keys.size);
   const sorted = [...keys].filter((key) => !shard.hides(key)).sort();
   return sorted.filter((key) => {

@@ -5,6 +5,7 @@
  * The more wrong passwords come from one address, the longer the delay. That slows down clients that retry in
  * a loop. For clients that do not wait for the reply see `login-queue.ts`.
  */
+import { LruTable } from '../../store/base/lru-table.ts';
 import type { Clock } from '../clock.ts';
 
 /** Number of wrong passwords per address that are replied to without delay. */
@@ -26,7 +27,10 @@ interface Logger {
 export class DenialLogger {
   readonly #clock: Clock;
   /** Wrong passwords by address, the newest last. */
-  readonly #wrong = new Map<string, { readonly count: number; readonly at: number }>();
+  readonly #wrong = new LruTable<string, { readonly count: number; readonly at: number }>(
+    ADDRESSES_MAX,
+    Infinity,
+  );
   #logger: Logger | null = null;
   #unlogged = 0;
   #last = { address: '', what: '' };
@@ -55,12 +59,10 @@ export class DenialLogger {
   /** Records a wrong password. Returns the delay of its reply in ms. */
   wrongPassword(address: string, what: string): number {
     const now = this.#clock.monotonic();
-    const before = this.#wrong.get(address);
+    const before = this.#wrong.peek(address);
     const count = before === undefined || now - before.at > FORGOTTEN_MS ? 1 : before.count + 1;
     this.#wrong.delete(address);
-    this.#wrong.set(address, { count, at: now });
-    const [oldest] = this.#wrong.keys();
-    if (this.#wrong.size > ADDRESSES_MAX && oldest !== undefined) this.#wrong.delete(oldest);
+    this.#wrong.add(address, { count, at: now }, 0);
     this.note(
       address,
       count > UNDELAYED_FAILURES ? `${what}, failure ${count} in a row: the reply is delayed` : what,

@@ -7,6 +7,7 @@
  * no pause, nor does a wrong one that was tried recently: a client with an outdated password is not guessing.
  */
 import { hash } from 'node:crypto';
+import { LruTable } from '../../store/base/lru-table.ts';
 import type { Clock } from '../clock.ts';
 import { ADDRESSES_MAX, UNDELAYED_FAILURES, FORGOTTEN_MS } from './denial-logger.ts';
 
@@ -40,7 +41,7 @@ interface Queue {
 export class LoginQueue {
   readonly #clock: Clock;
   /** By address, the one with the newest guess last; then by a digest of the name, which may be long. */
-  readonly #queues = new Map<string, Map<string, Queue>>();
+  readonly #queues = new LruTable<string, Map<string, Queue>>(ADDRESSES_MAX, Infinity);
   #queued = 0;
 
   constructor(clock: Clock) {
@@ -70,7 +71,7 @@ export class LoginQueue {
   }
 
   #find(address: string, name: string): Queue | undefined {
-    const queues = this.#queues.get(address);
+    const queues = this.#queues.peek(address);
     if (queues === undefined) return undefined;
     const now = this.#clock.monotonic();
     for (const [key, { at }] of queues) if (now - at > FORGOTTEN_MS) queues.delete(key);
@@ -79,11 +80,8 @@ export class LoginQueue {
 
   /** Marks the address as most recently used. Returns `known`, or else a new queue for the name. */
   #touch(address: string, name: string, known: Queue | undefined): Queue {
-    const queues = this.#queues.get(address) ?? new Map<string, Queue>();
-    this.#queues.delete(address);
-    this.#queues.set(address, queues);
-    const [oldest] = this.#queues.keys();
-    if (this.#queues.size > ADDRESSES_MAX && oldest !== undefined) this.#queues.delete(oldest);
+    let queues = this.#queues.use(address);
+    if (queues === undefined) this.#queues.add(address, (queues = new Map<string, Queue>()), 0);
     if (known !== undefined) return known;
     const queue: Queue = { count: 0, at: 0, guesses: [], paused: false, waiting: [] };
     queues.set(queues.size < NAMES_MAX ? hash('sha256', name) : OTHER_NAMES, queue);

@@ -37,7 +37,7 @@ import type { Client, FlowControl, ReorderBuffer, Request, RequestGroup } from '
 import { CLIENT_REPLY_BYTES } from '../engine/request-group.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import { PushQueue } from '../pubsub/push-queue.ts';
-import type { Space } from '../pubsub/subscriptions.ts';
+import { noNames, type Subscriber } from '../pubsub/subscriptions.ts';
 import type { Tracker } from '../pubsub/tracking.ts';
 import { RequestParser } from '../resp/parser.ts';
 import type { Push } from '../resp/push.ts';
@@ -95,11 +95,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   noTouch = false;
   tracker: Tracker | null = null;
   readsHere: boolean;
-  readonly subscribed: Readonly<Record<Space, Set<string>>> = {
-    channels: new Set(),
-    patterns: new Set(),
-    shards: new Set(),
-  };
+  readonly subscribed: Subscriber['subscribed'] = noNames();
   subscriptionCount = 0;
   subscriptionBytes = 0;
   /** Whether the port calls this connection at the end of this turn. */

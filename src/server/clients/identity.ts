@@ -196,10 +196,10 @@ export class Identity implements ClientIdentity, Requester {
     const { permissions } = this.user;
     const monitor = port.commands.get('monitor');
     return (
-      [...subscribed.channels, ...subscribed.shards].every((channel) =>
+      [...subscribed.channels.keys(), ...subscribed.shards.keys()].every((channel) =>
         permissions.mayListen(channel, false),
       ) &&
-      [...subscribed.patterns].every((pattern) => permissions.mayListen(pattern, true)) &&
+      [...subscribed.patterns.keys()].every((pattern) => permissions.mayListen(pattern, true)) &&
       (!monitors || (monitor !== undefined && permissions.check(monitor, ['monitor'], 0) === null))
     );
   }

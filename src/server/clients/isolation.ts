@@ -28,7 +28,9 @@ export function isKeyOfShard(key: string, shards: Shards, shard: string): boolea
 
 /** Whether the client waits for keys or messages of another shard. PUBLISH goes through the first one. */
 export function awaitsShard({ subscribed, keyWait }: Connection, shards: Shards, shard: string): boolean {
-  if ([...keyWait.keys, ...subscribed.shards].some((key) => isKeyOfShard(key, shards, shard))) return true;
-  const channels = shard === shards.owners.first ? [...subscribed.channels, ...subscribed.patterns] : [];
+  if ([...keyWait.keys, ...subscribed.shards.keys()].some((key) => isKeyOfShard(key, shards, shard)))
+    return true;
+  const channels =
+    shard === shards.owners.first ? [...subscribed.channels.keys(), ...subscribed.patterns.keys()] : [];
   return channels.some((channel) => !LOCAL_CHANNEL.test(channel));
 }

@@ -182,7 +182,9 @@ export function leaveMovedSlots(connection: ConnectionCore): void {
   // A proxy would not learn of changes in other shards.
   if (tracker !== null && port.proxy && port.shards?.isSharded === true) connection.destroy();
   if (subscribed.shards.size === 0) return;
-  const gone = [...subscribed.shards].filter((channel) => port.router.isForeign(keySlot(channel), port));
+  const gone = [...subscribed.shards.keys()].filter((channel) =>
+    port.router.isForeign(keySlot(channel), port),
+  );
   if (gone.length > 0) setTimeout(() => leaveChannels(connection, gone), UNSUBSCRIBE_DELAY_MS).unref();
 }
 

@@ -42,7 +42,7 @@ function subscribe(kind: string, space: Space): Pick<LocalSpec, 'awaitsMessages'
 
 function unsubscribe(kind: string, space: Space): LocalSpec['run'] {
   return (connection, args) => {
-    const names = args.length > 1 ? args.slice(1) : [...connection.subscribed[space]];
+    const names = args.length > 1 ? args.slice(1) : [...connection.subscribed[space].keys()];
     for (const name of names) {
       connection.port.subscriptions.unsubscribe(connection, space, name);
       confirm(connection, kind, space, name);

@@ -8,6 +8,7 @@
  * Followers normally learn of a commit with the next entry or heartbeat. A leader announces it immediately if
  * a lease has left a queue and its client does not wait here.
  */
+import { TombstoneMap } from '../../store/base/tombstone-map.ts';
 import { type Clock, coalesced } from '../clock.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { type LockQuery, type LockView, ownsKey, viewOfLock } from '../engine/lock-view.ts';
@@ -58,7 +59,7 @@ export class LockWaits implements WaiterOwner {
   readonly clock: Clock;
   readonly #options: LockWaitsOptions;
   /** By database and key. */
-  readonly #locks: (Map<string, Watched> | undefined)[] = [];
+  readonly #locks: (TombstoneMap<string, Watched> | undefined)[] = [];
   readonly #changed = new Set<Watched>();
   readonly #checkSoon: () => void;
   #size = 0;
@@ -93,7 +94,7 @@ export class LockWaits implements WaiterOwner {
   add(queued: QueuedLock): LockWaiter {
     const waiter = new LockWaiter(this, queued);
     const { key, database, lease } = waiter;
-    const locks = (this.#locks[database] ??= new Map());
+    const locks = (this.#locks[database] ??= new TombstoneMap());
     const watched: Watched = locks.get(key) ?? {
       key,
       database,

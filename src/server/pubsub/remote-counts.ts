@@ -2,9 +2,10 @@
 import type { Logger } from 'pino';
 import { literalPrefixOf, matchesGlob } from '../../store/base/glob.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
+import type { MapView, TombstoneMap } from '../../store/base/tombstone-map.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import { type CountReport, EXPIRY_TICKS } from './count-report.ts';
-import { type Space, SPACES } from './subscriptions.ts';
+import { type ByName, noNames, type Space, SPACES } from './subscriptions.ts';
 
 /** An estimate of the heap that a name takes in two maps, besides its bytes. */
 const ENTRY_BYTES = 160;
@@ -12,11 +13,10 @@ const ENTRY_BYTES = 160;
 const BYTES_MAX = 128 * 1024 * 1024;
 
 export type CountMemory = Pick<ClientMemory, 'cacheBytesMax' | 'countState'>;
-type Counts = Readonly<Record<Space, Map<string, number>>>;
 
 interface Sender {
   readonly series: string;
-  readonly counts: Counts;
+  readonly counts: ByName<number>;
   sequence: number;
   silentTicks: number;
   /** Whether a name was left out for lack of memory. */
@@ -27,7 +27,7 @@ export class RemoteCounts {
   readonly #memory: CountMemory;
   readonly #logger: Pick<Logger, 'warn'>;
   readonly #senders = new Map<string, Sender>();
-  readonly #totals = noCounts();
+  readonly #totals = noNames<number>();
   readonly #patterns = new PrefixIndex<string>();
   #bytes = 0;
   /** The result of the search of patterns that is in progress. */
@@ -39,7 +39,7 @@ export class RemoteCounts {
   }
 
   /** Returns the sums over all other nodes, by name. */
-  totals(space: Space): ReadonlyMap<string, number> {
+  totals(space: Space): MapView<string, number> {
     return this.#totals[space];
   }
 
@@ -96,7 +96,7 @@ export class RemoteCounts {
     // A report that has timed out can arrive after its replacement.
     if (known?.series === series && sequence <= known.sequence) return null;
     this.forget(from);
-    const sender = { series, sequence, counts: noCounts(), silentTicks: 0, isIncomplete: false };
+    const sender = { series, sequence, counts: noNames<number>(), silentTicks: 0, isIncomplete: false };
     this.#senders.set(from, sender);
     return sender;
   }
@@ -114,16 +114,12 @@ export class RemoteCounts {
 }
 
 /** Changes a count, and deletes it at 0. Returns the change of the map's size. */
-function add(counts: Map<string, number>, name: string, change: number): number {
+function add(counts: TombstoneMap<string, number>, name: string, change: number): number {
   const { size } = counts;
   const count = (counts.get(name) ?? 0) + change;
   if (count === 0) counts.delete(name);
   else counts.set(name, count);
   return counts.size - size;
-}
-
-function noCounts(): Counts {
-  return { channels: new Map(), patterns: new Map(), shards: new Map() };
 }
 
 function bytesOf(space: Space, name: string): number {

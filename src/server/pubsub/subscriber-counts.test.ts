@@ -13,11 +13,10 @@ import {
 import { WAIT_TICKS } from './count-sender.ts';
 import { RemoteCounts } from './remote-counts.ts';
 import { SubscriberCounts } from './subscriber-counts.ts';
-import { type Subscriber, Subscriptions } from './subscriptions.ts';
+import { noNames, type Subscriber, Subscriptions } from './subscriptions.ts';
 
 function newSubscriber(): Subscriber {
-  const subscribed = { channels: new Set<string>(), patterns: new Set<string>(), shards: new Set<string>() };
-  return { subscribed, subscriptionCount: 0, subscriptionBytes: 0, push: () => undefined };
+  return { subscribed: noNames(), subscriptionCount: 0, subscriptionBytes: 0, push: () => undefined };
 }
 
 /** A node with one client, and the counts that its only peer keeps. */

@@ -4,6 +4,7 @@ import type { ClientPort } from '../clients/client-port.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import { encode } from '../testing/socket.ts';
+import { noNames, type Subscriber } from './subscriptions.ts';
 
 let engine: FakeEngine;
 let port: ClientPort;
@@ -164,7 +165,7 @@ test('a follower accepts PUBLISH, and redirects SPUBLISH', async () => {
 
 test('a message is matched only against the patterns with its prefix', () => {
   const { subscriptions } = port;
-  const subscribed = { channels: new Set<string>(), patterns: new Set<string>(), shards: new Set<string>() };
+  const subscribed: Subscriber['subscribed'] = noNames();
   const subscriber = { subscribed, subscriptionCount: 0, subscriptionBytes: 0, push: () => undefined };
   for (let room = 0; room < 1000; room++) subscriptions.subscribe(subscriber, 'patterns', `room:${room}:*`);
   const progress = vi.spyOn(meter, 'progress');

@@ -12,6 +12,7 @@
 import { literalPrefixOf, matchesGlob } from '../../store/base/glob.ts';
 import { meter } from '../../store/base/meter.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
+import { TombstoneMap } from '../../store/base/tombstone-map.ts';
 import type { EventClass } from '../../store/keyspace/listener.ts';
 import { ALL_EVENTS } from '../../store/replicated/settings.ts';
 import type { Push } from '../resp/push.ts';
@@ -23,10 +24,21 @@ export type Space = (typeof SPACES)[number];
 /** What PUBSUB reports, about one node or several. */
 export type SubscriptionView = Pick<Subscriptions, 'names' | 'count' | 'patterns'>;
 
+export type ByName<Value extends object | number> = Readonly<Record<Space, TombstoneMap<string, Value>>>;
+
+export function noNames<Value extends object | number>(): ByName<Value> {
+  return { channels: new TombstoneMap(), patterns: new TombstoneMap(), shards: new TombstoneMap() };
+}
+
+/** A new object each time, because a large `Set` is slow for a member that comes and goes. */
+interface Subscription {
+  readonly subscriber: Subscriber;
+}
+
 /** A connection that may subscribe. */
 export interface Subscriber {
   /** Names that the connection is subscribed to. Changed by {@link Subscriptions} alone. */
-  readonly subscribed: Readonly<Record<Space, Set<string>>>;
+  readonly subscribed: ByName<Subscription>;
   /** The number of these names. It is read for every request. */
   subscriptionCount: number;
   /** Memory of these subscriptions, in bytes. */
@@ -46,11 +58,7 @@ export function subscriptionBytes(space: Space, name: string): number {
 export class Subscriptions {
   /** Called when the number of subscribers of a name changes. */
   onChanged: ((space: Space, name: string) => void) | null = null;
-  readonly #spaces: Readonly<Record<Space, Map<string, Set<Subscriber>>>> = {
-    channels: new Map(),
-    patterns: new Map(),
-    shards: new Map(),
-  };
+  readonly #spaces = noNames<Set<Subscription>>();
   readonly #patterns = new PrefixIndex<string>();
   #notify: ReadonlySet<string> = new Set();
   #size = 0;
@@ -59,14 +67,15 @@ export class Subscriptions {
   subscribe(subscriber: Subscriber, space: Space, name: string): boolean {
     const own = subscriber.subscribed[space];
     if (own.has(name)) return false;
-    own.add(name);
+    const subscription = { subscriber };
+    own.set(name, subscription);
     this.#size += 1;
     subscriber.subscriptionCount += 1;
     subscriber.subscriptionBytes += subscriptionBytes(space, name);
     const names = this.#spaces[space];
     const there = names.get(name);
-    if (there === undefined) names.set(name, new Set([subscriber]));
-    else there.add(subscriber);
+    if (there === undefined) names.set(name, new Set([subscription]));
+    else there.add(subscription);
     if (there === undefined && space === 'patterns') this.#patterns.add(literalPrefixOf(name), name);
     this.onChanged?.(space, name);
     return true;
@@ -74,13 +83,16 @@ export class Subscriptions {
 
   /** Returns false when the subscriber did not have this subscription. */
   unsubscribe(subscriber: Subscriber, space: Space, name: string): boolean {
-    if (!subscriber.subscribed[space].delete(name)) return false;
+    const own = subscriber.subscribed[space];
+    const subscription = own.get(name);
+    if (subscription === undefined) return false;
+    own.delete(name);
     this.#size -= 1;
     subscriber.subscriptionCount -= 1;
     subscriber.subscriptionBytes -= subscriptionBytes(space, name);
     const names = this.#spaces[space];
     const there = names.get(name);
-    there?.delete(subscriber);
+    there?.delete(subscription);
     this.onChanged?.(space, name);
     if (there?.size !== 0) return true;
     names.delete(name);
@@ -92,7 +104,7 @@ export class Subscriptions {
   forget(subscriber: Subscriber, max: number = Infinity): void {
     const left = subscriber.subscriptionCount - max;
     for (const space of SPACES)
-      for (const name of subscriber.subscribed[space]) {
+      for (const name of subscriber.subscribed[space].keys()) {
         if (subscriber.subscriptionCount <= left) return;
         this.unsubscribe(subscriber, space, name);
       }
@@ -153,11 +165,11 @@ export class Subscriptions {
     if (this.#notify.has('E')) this.message(`__keyevent@${database}__:${event}`, key, false);
   }
 
-  #deliver(subscribers: ReadonlySet<Subscriber> | undefined, parts: readonly string[]): number {
+  #deliver(subscribers: ReadonlySet<Subscription> | undefined, parts: readonly string[]): number {
     if (subscribers === undefined) return 0;
     const push = pushOf(parts);
     meter.progress(DELIVERY_STEPS * subscribers.size);
-    for (const subscriber of subscribers) subscriber.push(push, subscribers.size);
+    for (const { subscriber } of subscribers) subscriber.push(push, subscribers.size);
     return subscribers.size;
   }
 }

@@ -106,6 +106,21 @@ test('the tracking table is bounded, and invalidates its oldest keys when full',
   expect(port.tracking.keys).toBe(1);
 });
 
+test('a full table forgets its oldest keys in a batch, but not one that was read again after a change', async () => {
+  await writer.exchange(['CONFIG SET tracking-table-max-keys 128', '+OK']);
+  await track();
+  const keys = Array.from({ length: 128 }, (_, at) => `k${at}`);
+  await reader.exchange([`EXISTS ${keys.join(' ')}`, ':0']);
+  for (let changes = 0; changes < 50; changes++) {
+    apply('SET k0 1');
+    await reader.expect(invalidate('k0'));
+    await reader.exchange(['EXISTS k0', ':1']);
+  }
+  reader.request('EXISTS another');
+  await reader.expect(':0', invalidate('k1'), invalidate('k2'), invalidate('k3'));
+  expect(port.tracking.keys).toBe(126);
+});
+
 test('the tracking client is notified when its redirect target has disconnected', async () => {
   await writer.exchange(['CLIENT ID', ':2']);
   await track(' REDIRECT 2');

@@ -27,6 +27,7 @@
  */
 import { LargeMap } from '../../store/base/large-map.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
+import { TombstoneMap } from '../../store/base/tombstone-map.ts';
 import { type Call, type DataCommand, keysOf, runCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
 import { dataCommandOf } from '../../store/table.ts';
@@ -237,9 +238,9 @@ export class Tracking {
   /** Memory of the ended trackers that the table may still refer to. */
   #endedBytes = 0;
   /** Clients that may have a copy, by key; nearly always one. Some of them may have ended their tracking. */
-  readonly #table = new Map<string, Tracker | Set<Tracker>>();
+  readonly #table = new TombstoneMap<string, Tracker | Set<Tracker>>();
   /** Clients with a forwarded read, by key. */
-  readonly #forwardedReads = new Map<string, Set<Tracker>>();
+  readonly #forwardedReads = new TombstoneMap<string, Set<Tracker>>();
   /** The latest change that was deferred for forwarded requests. An expiry is reported after its change. */
   #deferredChange: Change | null = null;
   readonly #redirectTargets = new WeakSet<Reader>();
@@ -247,7 +248,7 @@ export class Tracking {
   #items = 0;
   /** 0: no limit. */
   #keysMax = 0;
-  readonly #prefixes = new Map<string, Broadcast>();
+  readonly #prefixes = new TombstoneMap<string, Broadcast>();
   readonly #prefixIndex = new PrefixIndex<Broadcast>();
   /** Those that have changed keys. */
   #dueBroadcasts: Broadcast[] = [];
@@ -435,17 +436,20 @@ export class Tracking {
   /** Forgets the keys that have been remembered for longest while there are too many. */
   #evictOldest(newest: string | null): void {
     const bytesMax = this.#bytesMax;
-    const target = this.#tableBytes > bytesMax ? KEPT_SHARE * bytesMax : bytesMax;
-    if (!this.#exceeds(target)) return;
+    const keysMax = this.#keysMax === 0 ? Infinity : this.#keysMax;
+    if (!this.#exceeds(keysMax, bytesMax)) return;
+    const keysKept = Math.ceil(KEPT_SHARE * keysMax);
+    // Keys that were read again after an invalidation are not the oldest.
+    this.#table.purge();
     for (const [key, known] of this.#table) {
       // Keeps the key that is being read, however long it is: the reply is not written yet.
       if (key !== newest) this.#invalidate(key, known);
-      if (!this.#exceeds(target)) return;
+      if (!this.#exceeds(keysKept, KEPT_SHARE * bytesMax)) return;
     }
   }
 
-  #exceeds(bytes: number): boolean {
-    return (this.#keysMax > 0 && this.#table.size > this.#keysMax) || this.#tableBytes > bytes;
+  #exceeds(keys: number, bytes: number): boolean {
+    return this.#table.size > keys || this.#tableBytes > bytes;
   }
 
   #changed(key: string): void {

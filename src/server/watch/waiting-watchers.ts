@@ -2,6 +2,7 @@
  * Watchers that are caught up. A change wakes only the watchers that it affects, so watchers of other keys
  * add no cost to a write, and do not fall behind because of it.
  */
+import { TombstoneMap } from '../../store/base/tombstone-map.ts';
 import type { History } from './history.ts';
 
 type Wake = (position: number) => void;
@@ -9,7 +10,7 @@ type Wake = (position: number) => void;
 export class WaitingWatchers {
   readonly #history: History;
   /** By the length of the prefix, and by the prefix. */
-  readonly #waiting = new Map<number, Map<string, Wake[]>>();
+  readonly #waiting = new Map<number, TombstoneMap<string, Wake[]>>();
 
   constructor(history: History) {
     this.#history = history;
@@ -17,7 +18,7 @@ export class WaitingWatchers {
 
   /** Resolves to a position before which no new change concerns the prefix. */
   wait(prefix: string): Promise<number> {
-    const prefixes = this.#waiting.get(prefix.length) ?? new Map<string, Wake[]>();
+    const prefixes = this.#waiting.get(prefix.length) ?? new TombstoneMap<string, Wake[]>();
     const wakes = prefixes.get(prefix) ?? [];
     this.#waiting.set(prefix.length, prefixes.set(prefix, wakes));
     this.#history.onChange = this.#changed;

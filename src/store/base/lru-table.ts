@@ -3,23 +3,18 @@
  * Eviction depends only on the order of accesses, so nodes that see the same accesses evict the same entries.
  */
 import { invariant } from './invariant.ts';
+import { LinkedMap } from './linked-map.ts';
+import type { PrimitiveKey } from './tombstone-map.ts';
 
 /** Approximate memory of an entry besides its own data. */
 const ENTRY_OVERHEAD_BYTES = 256;
 
-export class LruTable<Key, Value> {
+export class LruTable<Key extends PrimitiveKey, Value> {
   readonly #entriesMax: number;
   readonly #bytesMax: number;
   /** Least recently used first. */
-  readonly #entries = new Map<Key, { readonly value: Value; bytes: number }>();
+  readonly #entries = new LinkedMap<Key, { readonly value: Value; bytes: number }>();
   #bytes = 0;
-  /** The most recently used entry, which `use` need not move. */
-  #newest: object | null = null;
-  /**
-   * Kept between evictions, because a new iterator first skips every deleted entry. Dropped at any other
-   * deletion, because an idle iterator keeps the map's earlier hash tables alive.
-   */
-  #oldest: MapIterator<Key> | null = null;
   readonly #onEvicted: ((key: Key, value: Value) => void) | undefined;
 
   constructor(entriesMax: number, bytesMax: number, onEvicted?: (key: Key, value: Value) => void) {
@@ -44,20 +39,13 @@ export class LruTable<Key, Value> {
 
   /** Returns the value and marks it as most recently used. */
   use(key: Key): Value | undefined {
-    const entry = this.#entries.get(key);
-    if (entry === undefined) return undefined;
-    if (entry !== this.#newest) {
-      this.#oldest = null;
-      this.#entries.delete(key);
-      this.#entries.set(key, (this.#newest = entry));
-    }
-    return entry.value;
+    return this.#entries.moveToEnd(key)?.value;
   }
 
   /** Adds an entry as the most recently used one, which may evict others. The key must be new. */
   add(key: Key, value: Value, bytes: number): void {
     invariant(!this.#entries.has(key), 'duplicate key in an LRU table');
-    this.#entries.set(key, (this.#newest = { value, bytes: 0 }));
+    this.#entries.set(key, { value, bytes: 0 });
     this.#bytes += ENTRY_OVERHEAD_BYTES;
     this.grow(key, bytes);
   }
@@ -76,12 +64,10 @@ export class LruTable<Key, Value> {
 
   /** Removes the least recently used entry, and returns its value. */
   evict(): Value {
-    invariant(this.size > 0, 'cannot evict from an empty LRU table');
-    const oldest = this.#oldest ?? this.#entries.keys();
-    const key = oldest.next().value as Key;
+    const key = this.#entries.oldestKey;
+    invariant(key !== undefined, 'cannot evict from an empty LRU table');
     const value = this.peek(key) as Value;
     this.delete(key);
-    this.#oldest = oldest;
     this.#onEvicted?.(key, value);
     return value;
   }
@@ -90,14 +76,12 @@ export class LruTable<Key, Value> {
   delete(key: Key): boolean {
     const entry = this.#entries.get(key);
     if (entry === undefined) return false;
-    if (entry === this.#newest) this.#newest = null;
-    this.#oldest = null;
     this.#entries.delete(key);
     this.#bytes -= ENTRY_OVERHEAD_BYTES + entry.bytes;
     return true;
   }
 
-  /** Least recently used first. */
+  /** Least recently used first. Meanwhile, the only change allowed is to delete the current entry. */
   *[Symbol.iterator](): Generator<readonly [Key, Value], void, void> {
     for (const [key, { value }] of this.#entries) yield [key, value];
   }

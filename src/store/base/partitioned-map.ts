@@ -4,12 +4,13 @@
  * heap. So the keys are spread over many small maps by their hash.
  */
 import { fnv1a } from './fnv.ts';
-import { LargeMap } from './large-map.ts';
+import { TombstoneMap } from './tombstone-map.ts';
 
-const PARTITIONS = 64;
+/** The largest partition stays within `V8_LIMITS.mapEntries` up to 600 million keys. */
+const PARTITIONS = 256;
 
 export class PartitionedMap<Value extends object> {
-  readonly #partitions: (LargeMap<string, Value> | undefined)[] = [];
+  readonly #partitions: (TombstoneMap<string, Value> | undefined)[] = [];
   #size = 0;
 
   get size(): number {
@@ -22,7 +23,7 @@ export class PartitionedMap<Value extends object> {
 
   /** The key must be new. */
   add(key: string, value: Value): void {
-    (this.#partitions[partitionOf(key)] ??= new LargeMap()).set(key, value);
+    (this.#partitions[partitionOf(key)] ??= new TombstoneMap()).set(key, value);
     this.#size++;
   }
 

@@ -4,6 +4,7 @@
  * An expired key is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
  */
+import type { KeySet } from './keys-by-lease.ts';
 import type { SharedState } from './shared-state.ts';
 import { readCopyBytes } from './copy-charges.ts';
 import { countedBytes, DataSize } from './data-size.ts';
@@ -226,7 +227,7 @@ export class Keyspace {
   }
 
   /** The keys of a lease, in an order that differs between nodes. Includes expired and hidden keys. */
-  keysOfLease(lease: number): ReadonlySet<string> {
+  keysOfLease(lease: number): KeySet {
     return this.#table.leased.keysOf(lease);
   }
 

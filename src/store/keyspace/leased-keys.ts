@@ -3,21 +3,20 @@
  * derived from their entries, so it needs no undo steps and is in no snapshot.
  */
 import type { HeapEntry } from './entry.ts';
-
-const NO_KEYS: ReadonlySet<string> = new Set();
+import { KeysByLease, type KeySet } from './keys-by-lease.ts';
 
 export class LeasedKeys {
   /** Number of keys with a lease, and how many of them also have a TTL. */
   size = 0;
   expiring = 0;
-  readonly #byLease = new Map<number, Set<string>>();
+  readonly #byLease = new KeysByLease();
 
   leases(): Iterable<number> {
-    return this.#byLease.keys();
+    return this.#byLease.leases();
   }
 
-  keysOf(lease: number): ReadonlySet<string> {
-    return this.#byLease.get(lease) ?? NO_KEYS;
+  keysOf(lease: number): KeySet {
+    return this.#byLease.of(lease);
   }
 
   /** Attaches the entry to another lease, or to none (0). */
@@ -28,9 +27,8 @@ export class LeasedKeys {
     const change = Number(lease !== 0) - Number(old !== 0);
     this.size += change;
     if (entry.expiresAt !== 0) this.expiring += change;
-    const others = this.#byLease.get(old);
-    if (others?.delete(key) === true && others.size === 0) this.#byLease.delete(old);
-    if (lease !== 0) this.#byLease.set(lease, (this.#byLease.get(lease) ?? new Set<string>()).add(key));
+    this.#byLease.delete(old, key);
+    if (lease !== 0) this.#byLease.add(lease, key);
   }
 
   /** Call before the entry's expiry time changes. */

@@ -4,6 +4,8 @@
  * and of the digest.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
+import { LinkedMap } from '../base/linked-map.ts';
+import type { MapView } from '../base/tombstone-map.ts';
 import { type DigestTerm, digestTermsOf, type StateKind, type StateRecord } from './kind.ts';
 
 /**
@@ -24,8 +26,8 @@ interface TableCopy {
 
 export class Meta implements StateKind {
   readonly recordTypes: readonly number[] = [RECORD_TYPE];
-  readonly #tables: Map<string, Map<string, string>> = new Map(
-    META_TABLES.map((table) => [table, new Map()]),
+  readonly #tables: Map<string, LinkedMap<string, string>> = new Map(
+    META_TABLES.map((table) => [table, new LinkedMap()]),
   );
   readonly #settings = this.#table('settings');
   /** Total length of the values in each table. */
@@ -41,7 +43,7 @@ export class Meta implements StateKind {
   }
 
   /** All entries of a table, oldest first. Don't keep the map while the table changes. */
-  entries(table: MetaTable): ReadonlyMap<string, string> {
+  entries(table: MetaTable): MapView<string, string> {
     return this.#table(table);
   }
 
@@ -125,9 +127,9 @@ export class Meta implements StateKind {
     this.#changes.set(table, (this.#changes.get(table) ?? 0) + 1);
   }
 
-  #table(name: MetaTable): Map<string, string> {
+  #table(name: MetaTable): LinkedMap<string, string> {
     // All tables exist from the beginning.
-    return this.#tables.get(name) as Map<string, string>;
+    return this.#tables.get(name) as LinkedMap<string, string>;
   }
 }
 

@@ -6,6 +6,7 @@
  * has copied all changes up to some number needs only the names with higher numbers.
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { LinkedMap } from '../base/linked-map.ts';
 
 /**
  * What has changed: a key (identified by its database number), a session, an idempotency key (`name`), a
@@ -37,11 +38,11 @@ export class Changes {
   last = 0;
   bytes = 0;
   /** The latest change number for each subject and name, oldest change first. */
-  readonly #numbers = new Map<string, number>();
+  readonly #numbers = new LinkedMap<string, number>();
 
   record(subject: Subject, name: string, number: number = this.last + 1): void {
     const text = `${subject} ${name}`;
-    if (!this.#numbers.delete(text)) this.bytes += text.length + NAME_OVERHEAD_BYTES;
+    if (this.#numbers.moveToEnd(text) === undefined) this.bytes += text.length + NAME_OVERHEAD_BYTES;
     this.#numbers.set(text, number);
     this.last = Math.max(this.last, number);
   }

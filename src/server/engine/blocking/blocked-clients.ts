@@ -37,6 +37,7 @@
  * When this node stops leading, it ends the waits that only a leader can serve. A client whose requests are
  * forwarded stays blocked. Retries in flight have an unknown outcome.
  */
+import { TombstoneMap } from '../../../store/base/tombstone-map.ts';
 import type { CollectionType } from '../../../store/types/collection.ts';
 import { type DataCommand, keysOf, type Watch, forOneKey } from '../../../store/command.ts';
 import { streamsOf } from '../../../store/commands/stream-options.ts';
@@ -270,7 +271,7 @@ class WaitQueues {
   readonly #clock: Clock;
   readonly owner: QueueOwner;
   /** By key, then by what the clients wait for. */
-  readonly #byKey = new Map<string, Map<string, WaitQueue>>();
+  readonly #byKey = new TombstoneMap<string, Map<string, WaitQueue>>();
   /** Keys to be checked, and how often each has changed. */
   #changed = new Map<string, number>();
   /** Keys whose retries were rejected. */

@@ -4,6 +4,7 @@
  * remotely, so no element is popped for a client that has disconnected. For clients that wait for a lock, the
  * proxy reads the lock instead of retrying.
  */
+import { TombstoneMap, TombstoneSet } from '../../../store/base/tombstone-map.ts';
 import { keySlot } from '../../../store/slots/slot.ts';
 import { type LockQuery, type LockView, ownsKey, viewOfLock } from '../../engine/lock-view.ts';
 import type { RemoteShards } from '../map/remote-shards.ts';
@@ -53,8 +54,8 @@ export class RemoteKeys {
    * The keys that this node is polling other shards for. `#awaited` has the keys that other nodes are polling
    * this node for. Both are indexed by database and key.
    */
-  readonly #polled = new Set<string>();
-  readonly #awaited = new Map<string, Set<Signal>>();
+  readonly #polled = new TombstoneSet<string>();
+  readonly #awaited = new TombstoneMap<string, Set<Signal>>();
   #endWatch: (() => void) | null = null;
 
   constructor(node: ShardNode, remoteShards: RemoteShards) {
@@ -137,7 +138,7 @@ export class RemoteKeys {
     for (const name of names)
       this.#awaited.set(name, (this.#awaited.get(name) ?? new Set<Signal>()).add(signal));
     const wake = (signals: Set<Signal> | undefined): void => signals?.forEach((each) => each.notify());
-    const wakeAll = (): void => this.#awaited.forEach(wake);
+    const wakeAll = (): void => [...this.#awaited.values()].forEach(wake);
     this.#endWatch ??= engine.events.watch({
       changed: (key, _entry, database) => wake(this.#awaited.get(nameOf(key, database))),
       cleared: wakeAll,
