@@ -54,6 +54,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       rolling: 'bench/rolling.ts',
       shards: 'bench/shards.ts',
       start: 'bench/start.ts',
+      tables: 'bench/tables/main.ts',
       transactions: 'bench/transactions.ts',
       transfer: 'bench/transfer.ts',
     },

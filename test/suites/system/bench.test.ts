@@ -102,6 +102,12 @@ test('the benchmark rejects a Redis without WAITAOF before it starts a server', 
   );
 });
 
+test('the benchmark of tables reports a row for each selected table', async () => {
+  // Its exit code depends on timings.
+  const { out } = await new Program(process.execPath, argumentsOf('tables/main.ts --match sessions')).ended;
+  expect(out).toMatch(/^\| sessions \| 10,000( \| [\d.]+){6} \|$/m);
+});
+
 test('--help lists the options of a benchmark', async () => {
   expect(await run(process.execPath, argumentsOf('commands/main.ts --help'))).toMatch(/^--sizes a,b/m);
 });
