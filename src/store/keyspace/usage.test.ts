@@ -19,6 +19,17 @@ test('reports the idle time in seconds, even when the clock wraps around', () =>
   }
 });
 
+test('the idle time of an unused key starts again after 96 days', () => {
+  const clock = new UsageClock();
+  clock.now = NOW;
+  const usage = clock.first();
+  const idleDays = [96, 97, 100].map((days) => {
+    clock.now = NOW + days * 24 * 60 * MINUTE;
+    return Math.round(clock.idleSeconds(usage) / 86_400);
+  });
+  expect(idleDays).toEqual([96, 0, 3]);
+});
+
 test('treats a last access slightly in the future as zero idle time', () => {
   const clock = new UsageClock();
   for (const now of [NOW, Math.floor(NOW / MINUTE) * MINUTE]) {
