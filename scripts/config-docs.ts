@@ -50,7 +50,7 @@ fits, and [Size a node](memory.md#size-a-node) works through an example.
 | \`4gb\` | 2 GiB | 2.8 GiB | 12 million |
 | \`16gb\` | 8.3 GiB | 11.6 GiB | 50 million |
 
-- **The smallest node sets the limit for the cluster.** Voters exchange their limits. Above the lowest one, the leader rejects writes that
+- **The smallest voter that can hold the data sets the limit for the cluster.** Voters exchange their limits. Above the lowest one, the leader rejects writes that
   [need memory](memory.md#a-full-node) with \`-OOM\`, or evicts keys if \`maxmemory-policy\` allows it.
 - \`INFO memory\` reports the limit as \`maxmemory\` and the data as \`used_memory_dataset\`. \`used_memory\` also includes the node itself and garbage.
   [The limit rises](memory.md#the-data-limit) as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
@@ -70,7 +70,7 @@ unused pages against the data limit.
 ### Too little memory
 
 - A node does not start in a container or on a machine with less than 96 MiB, or with a heap below 32 MiB.
-- A cluster rejects a new node that has too little memory for the data.
+- A [node that is too small for the data](../operations/membership.md#a-node-with-less-memory) does not become a voter, and causes no eviction.
 - A node that is started with less memory than its data needs exits with code 1 and reports the required \`--memory\`. Its directory is not
   modified.
 

@@ -1,5 +1,5 @@
 /** The capacity of a node for data. A node avoids blocking garbage collections, because they delay Raft. */
-import { ALIVE_MAX, type MemoryPlan, REMEASURE_SHARE, USED_MAX } from './data-limit.ts';
+import { ALIVE_MAX, type MemoryPlan, packedBeyondHeap, REMEASURE_SHARE, USED_MAX } from './data-limit.ts';
 import { HEADROOM_BYTES } from './headroom.ts';
 import { collect, collectSoon, heapBytes, lastCollected } from './heap.ts';
 import { COLLECT_EVERY_MS, HeapCapacity } from './heap-capacity.ts';
@@ -81,6 +81,22 @@ export class NodeCapacity extends HeapCapacity {
     return (counted) =>
       countedThen - counted > this.reserve ||
       (lastCollected().count !== count && lastCollected().aliveBytes > this.plan.heap * USED_MAX);
+  }
+
+  /**
+   * Estimates the limit for the current kind of data on a node whose limit for live objects is `capacity`.
+   * The store's count bounds it, because a measurement misses data that was loaded since the last collection.
+   */
+  limitAt(capacity: number): number {
+    const { plan, store, current } = this;
+    const withOffHeap = (bytes: number): number =>
+      bytes +
+      Math.min(
+        packedBeyondHeap(store.packed.onAllNodes, bytes) + current.longValueGain,
+        bytes * OUTSIDE_SHARE,
+      );
+    const overhead = Math.max(withOffHeap(plan.capacity) - current.bytes, plan.empty + store.uncounted);
+    return withOffHeap(capacity) - overhead;
   }
 
   /** Bytes that a server may hold on behalf of all clients together. */

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { encodeConfiguration } from './configuration.ts';
 import { LEARNERS_MAX, VOTERS_MAX } from './membership.ts';
-import { learnerOf, Trio } from './testing/trio.ts';
+import { ELECTION_MS, learnerOf, Trio } from './testing/trio.ts';
 import { asIndex, asNodeId, asTerm, EntryType, type Learner, type MembershipChange } from './types.ts';
 
 const add = (name: string, more: Partial<Learner> = {}): MembershipChange => ({
@@ -519,4 +519,18 @@ describe('checks before a membership change', () => {
     expect(rejectionOf(trio, add('d'))).toMatch(/^invalid: 4096 ids have been used/);
     expect(rejectionOf(trio, remove('b'))).toBe('not rejected');
   });
+});
+
+test('an undersized learner is promoted only when it has enough memory', () => {
+  const trio = Trio.ledBy('a');
+  const id = asNodeId('d');
+  trio.join('d');
+  trio.feed('a', { type: 'fitness', unhealthy: new Set(), undersized: new Set([id]) });
+  trio.change('a', { type: 'addLearner', learner: learnerOf('d', { promote: true }) });
+  trio.pass(2 * ELECTION_MS);
+  expect(trio.results(trio.change('a', { type: 'promote', id, replaces: null }))).toEqual(['notReady']);
+  expect(trio.members('a')).toBe('a b c');
+  trio.feed('a', { type: 'fitness', unhealthy: new Set() });
+  trio.pass(ELECTION_MS);
+  expect(trio.members('a')).toBe('a b c d');
 });

@@ -172,6 +172,7 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     nextRecovery: Math.floor(random.next() * REQUEST_ID_STARTS) * REQUEST_IDS_PER_RUN,
     diskLow: false,
     unhealthy: new Set(),
+    undersized: new Set(),
     lagging: new Set(),
     durableHardState: hardState,
     role: { name: 'follower' },
@@ -255,6 +256,7 @@ function dispatch(node: Node, event: Event): void {
       break;
     case 'fitness':
       node.unhealthy = event.unhealthy;
+      node.undersized = event.undersized ?? new Set();
       node.lagging = event.lagging ?? new Set();
       break;
     case 'stallExpected':

@@ -311,6 +311,8 @@ export interface Node {
   diskLow: boolean;
   /** Unhealthy members, which should not lead, from the last `fitness` event. May include this node. */
   unhealthy: ReadonlySet<NodeId>;
+  /** Members with too little memory for the data, from the same event. */
+  undersized: ReadonlySet<NodeId>;
   /** Members that lag in applying entries, from the same event. May include this node. */
   lagging: ReadonlySet<NodeId>;
   /** The hard state on disk. */

@@ -347,6 +347,8 @@ export type Event = EventBase &
     | {
         readonly type: 'fitness';
         readonly unhealthy: ReadonlySet<NodeId>;
+        /** The members with too little memory for the data, which are not promoted. */
+        readonly undersized?: ReadonlySet<NodeId>;
         readonly lagging?: ReadonlySet<NodeId>;
       }
     | { readonly type: 'stallExpected'; readonly member: NodeId; readonly ms: number }

@@ -8,16 +8,15 @@
  * ```
  */
 import type { FastifyInstance } from 'fastify';
-import { ALIVE_MAX, packedBeyondHeap } from '../../memory/data-limit.ts';
-import { memoryFor } from '../../memory/process-memory.ts';
+import { packedBeyondHeap } from '../../memory/data-limit.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
-import type { NodeId } from '../../raft/types.ts';
+import type { Learner } from '../../raft/types.ts';
 import { type Capabilities, LOG_FORMAT_UNREPORTED } from '../../transport/identity.ts';
 import { probeNode } from '../../transport/node-request.ts';
+import type { MemberMemory } from '../health/member-memory.ts';
 import { VERSION } from '../version.ts';
 
 const PATH = '/v1/abilities';
-const MIB: number = 2 ** 20;
 
 export function addAbilitiesRoute(app: FastifyInstance, abilities: Capabilities): void {
   app.get(PATH, (_request, reply) => {
@@ -36,18 +35,15 @@ export async function abilitiesAt(url: string): Promise<Capabilities | null> {
 
 /** Returns why the node can't hold the data of the cluster; `null` when it can. */
 export function missingCapability(
-  id: NodeId,
+  { id, promote }: Learner,
   { logFormat, heapBytes = Infinity }: Capabilities,
   cluster: { readonly format: number; readonly bytes: number; readonly packedBytes: number },
+  memory: Pick<MemberMemory, 'shortage'>,
 ): string | null {
   if (logFormat < cluster.format)
     return `${id} runs an older release, which can't read the log of this cluster (version ${cluster.format}); start this release (${VERSION}) on it`;
   const packed = cluster.format >= FORMAT_OF.packedSizes ? cluster.packedBytes : 0;
   const capacity = heapBytes + packedBeyondHeap(packed, heapBytes);
-  if (capacity >= cluster.bytes) return null;
-  const size = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
-  return (
-    `${id} has memory for ${size(capacity)} of data, and the cluster holds ${size(cluster.bytes)}; start it with --memory ` +
-    `${memoryFor(cluster.bytes / ALIVE_MAX) / MIB}mb or more`
-  );
+  // A read replica limits nothing, so it only has to be able to load the data.
+  return !promote && capacity >= cluster.bytes ? null : memory.shortage(id, heapBytes);
 }

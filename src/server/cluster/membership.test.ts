@@ -48,6 +48,10 @@ class FakeDriver {
   /** Voters that do not respond. */
   down: readonly string[] = [];
   readonly store = { format: 5, bytes: 0 };
+  readonly memberMemory = {
+    shortage: (id: string, capacity = Infinity) =>
+      capacity < this.store.bytes ? `${id} needs more memory` : null,
+  };
   readonly view = { cluster: () => this.clusterView(), leaderMember: () => this.leader };
   readonly replicaCheck = { digest: async (): Promise<StateDigest> => ({ index: 7, digest: 'd' }) };
   upgrade: Upgrade | null = null;
@@ -212,10 +216,7 @@ test('each route submits its membership change to the leader and responds with t
 
 test.each([
   [{ logFormat: 3 }, 'n4 runs an older release'],
-  [
-    { logFormat: 5, heapBytes: 100 * 2 ** 20 },
-    'n4 has memory for 100 MiB of data, and the cluster holds 300 MiB; start it with --memory 640mb or more',
-  ],
+  [{ logFormat: 5, heapBytes: 100 * 2 ** 20 }, 'n4 needs more memory'],
   [{ logFormat: 5, heapBytes: 300 * 2 ** 20 }, null],
 ])("a node is added only if it can hold the cluster's data: %j", async (abilities, rejection) => {
   const app = fastify();

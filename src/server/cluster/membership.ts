@@ -178,7 +178,10 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
         // instead of delaying them.
         await awaitVersion(() => driver.versionRises);
         const abilities = await abilitiesAt(url);
-        const missing = abilities === null ? null : missingCapability(learner.id, abilities, driver.store);
+        const missing =
+          abilities === null
+            ? null
+            : missingCapability(learner, abilities, driver.store, driver.memberMemory);
         return missing === null
           ? add(driver, learner, options.url())
           : errorResponse(422, 'invalid', missing);
@@ -207,6 +210,8 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
     (request, reply) =>
       atLeader(request, reply, options, async (driver) => {
         const [id, replaces] = [idOf(driver, request), idOrNull(driver, request.body.replaces)];
+        const shortage = driver.memberMemory.shortage(id);
+        if (shortage !== null) return errorResponse(422, 'invalid', shortage);
         if (replaces !== null) await prepareRemoval(replaces);
         return decide(driver, { type: 'promote', id, replaces });
       }),
@@ -494,8 +499,8 @@ async function transfer(driver: Driver, to: NodeId | null): Promise<NodeResponse
   if (await transferred) return { status: 200, body: { ...driver.view.cluster(), to: chosen } };
   const message =
     to === null
-      ? 'no other voter took over; check that one is up, has caught up, and has no trouble with its disk or clock (kvorum status)'
-      : `${to} did not take over in time; check that it is up, has caught up, and has no trouble with its disk or clock (kvorum status)`;
+      ? 'no other voter took over; check that one is up, has caught up, and has no trouble with its disk, memory or clock (kvorum status)'
+      : `${to} did not take over in time; check that it is up, has caught up, and has no trouble with its disk, memory or clock (kvorum status)`;
   return errorResponse(409, 'transferFailed', message);
 }
 

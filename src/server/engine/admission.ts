@@ -73,6 +73,8 @@ export interface AdmissionOptions {
   readonly heap?: HeapLimits | undefined;
   /** Returns the nodes with the least capacity. */
   readonly smallest?: () => readonly string[];
+  /** See `EvictionOptions`. */
+  readonly isLimitUndersized?: () => boolean;
   /** The disk of this node; never full if missing. */
   readonly disk?: { readonly acceptedWrites: AcceptedWrites };
   /** The id of this Raft group. */
@@ -108,6 +110,7 @@ export class Admission {
       store,
       heap: heap ?? null,
       smallest,
+      isLimitUndersized: options.isLimitUndersized,
       pendingBytes: () => this.#pendingBytes,
     });
   }

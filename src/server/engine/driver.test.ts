@@ -655,6 +655,7 @@ test('uses the last known client address of a member that has not connected yet'
   const noted: unknown[] = [];
   const notes = {
     beginsAt: FORMAT_MAX,
+    agreedCapacity: 0,
     clientAddress: () => ({ host: 'old', port: 2 }),
     noteClientAddress: (...note: unknown[]) => void noted.push(note),
   };

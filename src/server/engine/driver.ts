@@ -38,6 +38,7 @@ import { Activity } from '../activity/activity.ts';
 import type { HealthReport } from '../health/health-report.ts';
 import { MemberHealth } from '../health/member-health.ts';
 import { LeadershipLog } from '../health/leadership-log.ts';
+import { MemberMemory } from '../health/member-memory.ts';
 import { Members } from '../health/members.ts';
 import { PreferredLeader } from '../health/preferred-leader.ts';
 import { ClusterVersion } from '../health/upgrade.ts';
@@ -91,6 +92,7 @@ export class Driver implements Engine {
   readonly activity: Activity;
   readonly view: StatusView;
   readonly members: Members;
+  readonly memberMemory: MemberMemory;
   readonly snapshotter: Snapshotter;
   readonly replicaCheck: ReplicaCheck;
   readonly diskSpace: DiskSpace;
@@ -181,6 +183,18 @@ export class Driver implements Engine {
       isDiskLow: () => this.diskSpace.low,
       isDiskStuck: () => isDiskStuck(this.#node),
       isStuck: () => this.isStuck,
+      isUndersized: () => this.memberMemory.shortage(id) !== null,
+    });
+    this.memberMemory = new MemberMemory({
+      self: id,
+      heap: options.heap,
+      notes: options.notes,
+      store,
+      members: this.members,
+      configuration: () => configurationOf(this.#node),
+      isConnected,
+      decides: () => this.leading && this.#hasAppliedEarlierTerms,
+      leaderReport: () => this.#memberHealth.reportOf(this.#node.leader ?? id),
     });
     this.#lag = new ApplyLag(this.#node, isConnected);
     this.#preferredLeader = new PreferredLeader({
@@ -203,7 +217,8 @@ export class Driver implements Engine {
       heap: options.heap,
       databases: options.databases,
       clusterId: options.clusterId,
-      smallest: () => this.members.smallestHeap.nodes,
+      smallest: () => this.memberMemory.smallest,
+      isLimitUndersized: () => this.memberMemory.isLimitUndersized,
       versionRises: () => this.versionRises,
       disk: this.diskSpace,
       interruptions: options.interruptions,
@@ -283,6 +298,7 @@ export class Driver implements Engine {
       version: this.#version,
       leadership: this.leadership,
       memberHealth: this.#memberHealth,
+      memberMemory: this.memberMemory,
       lag: this.#lag,
       preferredLeader: this.#preferredLeader,
       diskSpace: this.diskSpace,
@@ -312,7 +328,7 @@ export class Driver implements Engine {
     this.#ticker.start();
     this.#timers = [
       clock.every(EXPIRE_EVERY_MS, () => {
-        this.members.checkHeap(this.store.bytes + this.pendingBytes, this.store.format);
+        this.memberMemory.checkHeap(this.pendingBytes);
         this.view.recordEntryAges();
         this.#requests.expire();
         this.#version.log();
@@ -350,10 +366,16 @@ export class Driver implements Engine {
 
   #updateFitness(): void {
     this.#lag.update(this.#options.clock.monotonic());
-    const unhealthy = this.#memberHealth.unhealthy();
+    const undersized = new Set(this.memberMemory.undersized());
+    // A member of an older release does not report that it is undersized.
+    const unhealthy = new Set([...this.#memberHealth.unhealthy(), ...undersized]);
     const lagging = new Set([...this.#lag.lagging(), ...this.#memberHealth.stuck()]);
-    if (!isSameSet(unhealthy, this.#node.unhealthy) || !isSameSet(lagging, this.#node.lagging))
-      this.#step({ type: 'fitness', unhealthy, lagging });
+    if (
+      !isSameSet(unhealthy, this.#node.unhealthy) ||
+      !isSameSet(lagging, this.#node.lagging) ||
+      !isSameSet(undersized, this.#node.undersized)
+    )
+      this.#step({ type: 'fitness', unhealthy, lagging, undersized });
   }
 
   /**
@@ -458,6 +480,7 @@ export class Driver implements Engine {
       apply: this.#healing.report,
       overdue: this.#lag.overdue,
       preference: this.#preferredLeader.report,
+      agreedCapacity: this.memberMemory.agreedCapacity,
       isWatched: false,
       ...retention,
     });
@@ -889,8 +912,9 @@ export class Driver implements Engine {
       this.#options.clock.soon(() => this.#requests.flush());
     }
     this.replicaCheck.applied();
-    // During log replay, the data must fit in memory. After that, the leader enforces the limit.
-    if (!this.caughtUp && this.#options.heap !== undefined)
+    // During log replay, the data must fit in memory. After that, the leader enforces the limit, but not that
+    // of an undersized node.
+    if ((!this.caughtUp || this.memberMemory.shortage(this.id) !== null) && this.#options.heap !== undefined)
       assertDataFits(this.#fitCheck, 'the log', entry.index / this.#node.log.lastIndex, this.store);
   }
 

@@ -59,6 +59,8 @@ export interface EvictionOptions {
   readonly heap: HeapLimits | null;
   /** The nodes with the smallest capacity. */
   readonly smallest: () => readonly string[];
+  /** Whether the heap limit is that of a node that is too small for the data. It then only stops growth. */
+  readonly isLimitUndersized?: (() => boolean) | undefined;
   /** Bytes of pending requests, most of which become data. */
   readonly pendingBytes: () => number;
 }
@@ -101,9 +103,13 @@ export class Eviction {
     return isOver && mayEvict(store, store.meta) && store.writeNumber !== this.#pausedAt;
   }
 
+  get #evictsForHeap(): boolean {
+    return this.#options.isLimitUndersized?.() !== true;
+  }
+
   #excess(): number {
     const { store } = this.#options;
-    return Math.max(excessBytes(store, store.meta), this.#beyondHeap(0));
+    return Math.max(excessBytes(store, store.meta), this.#evictsForHeap ? this.#beyondHeap(0) : 0);
   }
 
   /** Bytes by which the heap limit would be exceeded if `more` bytes were added. */
@@ -119,6 +125,8 @@ export class Eviction {
     const { store, heap } = this.#options;
     if (heap === null) return NO_DATA_LIMITS;
     const fullBytes = Math.floor(Math.min(this.#heapLimit, NO_DATA_LIMITS.fullBytes - heap.reserve));
+    // A store with keys to evict never counts as full, only as exhausted.
+    if (!this.#evictsForHeap && mayEvict(store, store.meta)) return { fullBytes, exhaustedBytes: fullBytes };
     // The pages that eviction frees count as used until V8 collects them.
     const isOutOfPages = heap.outOfPages && !mayEvict(store, store.meta) && this.#beyondHeap(0) > 0;
     return { fullBytes, exhaustedBytes: isOutOfPages ? 0 : fullBytes + Math.floor(heap.reserve) };
@@ -155,8 +163,9 @@ export class Eviction {
     const beyondHeap = this.#beyondHeap(bytes);
     if (beyondHeap <= 0 && excessBytes(store, store.meta) <= 0) return null;
     if (this.#isInsufficient && this.#needsMemory(request, bytes, 'full')) return outOfMemory();
+    const evictable = this.#evictsForHeap ? (this.#options.heap?.reserve ?? 0) : 0;
     // A cache is here all the time, and reading the limit of a full heap measures it again.
-    if (beyondHeap <= (this.#options.heap?.reserve ?? 0) && mayEvict(store, store.meta)) return null;
+    if (beyondHeap <= evictable && mayEvict(store, store.meta)) return null;
     const state = memoryStateOf(store, store.meta, this.dataLimits(), pendingBytes() + bytes);
     return this.#needsMemory(request, bytes, state) ? outOfMemory() : null;
   }

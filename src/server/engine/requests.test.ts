@@ -46,7 +46,7 @@ let entryFormat: number;
 /** All committed entries. */
 let log: Uint8Array[];
 /** Data capacity of the smallest node in bytes, and the reserve that its heap has beyond that. */
-let room: { bytes: number; reserve: number };
+let room: { bytes: number; reserve: number; isUndersized?: boolean };
 
 beforeEach(() => {
   store = new StateMachine();
@@ -122,6 +122,7 @@ beforeEach(() => {
     activity: new Activity(clock),
     heap,
     smallest,
+    isLimitUndersized: () => room.isUndersized === true,
   });
 });
 
@@ -1048,6 +1049,19 @@ describe('when the heap is full', () => {
     expect(run(script(), command('EXPIRE b 100'), command('SET b 2'))).toEqual(['-OOM', '-OOM', '-OOM']);
     expect(run(command('DEL b'), command('GET counter'))).toEqual([':1', '1']);
     expect(requests.memoryLimit).toBe(1);
+  });
+
+  test('the limit of an undersized node stops growth, and only maxmemory evicts', () => {
+    entryFormat = FORMAT_MAX;
+    run(command('CONFIG SET maxmemory-policy allkeys-lru'), command('SET a 1'), command('SET b 1'));
+    room = { bytes: 1, reserve: 100_000, isUndersized: true };
+    expect(run(command('SET c 1'))).toEqual(['-OOM']);
+    expect(run(script())).toEqual(['-OOM']);
+    expect(run(command('DEL a'))).toEqual([':1']);
+    expect(store.size).toBe(1);
+    run(command('CONFIG SET maxmemory 1'));
+    run(command('DEL a'));
+    expect(store.size).toBe(0);
   });
 
   test('counts the memory of a pending request before it is applied', () => {

@@ -10,6 +10,7 @@ import { AlarmLog } from '../health/alarm-log.ts';
 import { type AlarmFacts, alarmsOf } from '../health/alarms.ts';
 import type { MemberHealth } from '../health/member-health.ts';
 import type { LeadershipLog } from '../health/leadership-log.ts';
+import type { MemberMemory } from '../health/member-memory.ts';
 import type { Members } from '../health/members.ts';
 import type { DownShard } from '../health/other-shards.ts';
 import type { PreferredLeader } from '../health/preferred-leader.ts';
@@ -57,6 +58,7 @@ export interface StatusSources {
   readonly version: ClusterVersion;
   readonly leadership: LeadershipLog;
   readonly memberHealth: MemberHealth;
+  readonly memberMemory: MemberMemory;
   readonly lag: ApplyLag;
   readonly preferredLeader: PreferredLeader;
   readonly diskSpace: DiskSpace;
@@ -183,7 +185,8 @@ export class StatusView {
   }
 
   #alarms(status: Omit<NodeStatus, 'alarms'>): Alarm[] {
-    const { options, node, peers, members, leadership, memberHealth, diskSpace, requests } = this.#sources;
+    const { options, node, peers, memberMemory, leadership, memberHealth, diskSpace, requests } =
+      this.#sources;
     const { store, clock } = options;
     const { memoryLimit } = requests;
     const maxmemory = Number(store.setting('maxmemory'));
@@ -207,12 +210,13 @@ export class StatusView {
       })),
       openTransactions: options.openTransactions?.() ?? [],
       shardDifferences: options.shardDifferences?.() ?? [],
+      memoryShortage: (member) => memberMemory.shortage(member),
       memory: {
         usedBytes: store.bytes,
         limitBytes: Number.isFinite(memoryLimit) ? memoryLimit : 0,
         isSet: maxmemory > 0 && memoryLimit === maxmemory,
-        smallest: members.smallestHeap.nodes,
-        evicts: mayEvict(store, store.meta),
+        smallest: memberMemory.smallest,
+        evicts: mayEvict(store, store.meta) && !memberMemory.isLimitUndersized,
       },
     });
   }

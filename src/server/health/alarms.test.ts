@@ -45,6 +45,7 @@ function facts(over: Partial<AlarmFacts> = {}, status: Partial<AlarmFacts['statu
     downShards: [],
     openTransactions: [],
     shardDifferences: [],
+    memoryShortage: () => null,
     memory: { usedBytes: 1000, limitBytes: 0, isSet: false, smallest: [], evicts: false },
     ...over,
   };

@@ -66,6 +66,8 @@ export interface AlarmFacts {
   }[];
   /** How the other shards' flags differ from this shard's, and the consequences. */
   readonly shardDifferences: readonly string[];
+  /** Describes how much memory a member needs, or returns `null` if it has enough for the data. */
+  readonly memoryShortage: (member: NodeId) => string | null;
   readonly memory: {
     /** Bytes of keys and values. */
     readonly usedBytes: number;
@@ -273,6 +275,14 @@ const RULES: readonly Rule[] = [
         : `start a majority of the nodes of ${down.join(', ')}, or repair the network; the slots are then unlocked automatically. ` +
             'If that shard is lost permanently, run kvorum shard recover (docs/operations/recovery.md)';
     },
+  },
+  {
+    name: 'member-too-small',
+    level: 'warning',
+    messageOf: ({ id }, { status, memoryShortage }) =>
+      status.role === 'leader' || id === status.id ? memoryShortage(id) : null,
+    remedyOf: () =>
+      'give it that memory before the data grows; to shrink the data instead, delete keys, or lower the maxmemory of a cache',
   },
   {
     name: 'memory-nearly-full',

@@ -24,6 +24,8 @@ export interface HealthReport {
   /** See `watch/retention.ts`. Older releases send only `isWatched`, or neither. */
   readonly isWatched?: boolean | undefined;
   readonly retainsMs?: number | undefined;
+  /** See `capacity-plan.ts`. Missing from older releases. */
+  readonly agreedCapacity?: number | undefined;
 }
 
 /** Some member had applied `index` this long before the report. */
@@ -70,8 +72,8 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
   } catch {
     return null;
   }
-  const { time, trouble, syncMs, stallMs, apply, overdue, preference, isWatched, retainsMs } = (fields ??
-    {}) as Record<keyof HealthReport, unknown>;
+  const { time, trouble, syncMs, stallMs, apply, overdue, preference, isWatched, retainsMs, agreedCapacity } =
+    (fields ?? {}) as Record<keyof HealthReport, unknown>;
   if (typeof time !== 'number' || !Number.isSafeInteger(time) || time < 0) return null;
   return {
     time,
@@ -83,6 +85,7 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
     ...(isPreference(preference) && { preference }),
     ...(typeof isWatched === 'boolean' && { isWatched }),
     ...(typeof retainsMs === 'number' && { retainsMs }),
+    ...(typeof agreedCapacity === 'number' && { agreedCapacity }),
   };
 }
 

@@ -2,9 +2,9 @@
  * Determines which members are healthy enough to lead, and the cluster time. Both are derived from the
  * members' health reports (see `health-report.ts`).
  *
- * A member with a full disk, a skewed clock or a much slower disk than the others should not be the leader if
- * another member can be. The cluster time is the latest time that a majority of the clocks has reached, so a
- * single skewed clock cannot make keys expire early.
+ * A member with a full disk, too little memory, a skewed clock or a much slower disk than the others should
+ * not be the leader if another member can be. The cluster time is the latest time that a majority of the
+ * clocks has reached, so a single skewed clock cannot make keys expire early.
  *
  * An unhealthy leader transfers leadership, and an unhealthy member becomes a candidate only if no other
  * does.
@@ -58,6 +58,8 @@ export interface MemberHealthOptions {
   readonly isDiskStuck: () => boolean;
   /** Whether this node has stopped applying entries. */
   readonly isStuck?: () => boolean;
+  /** Whether this node has too little memory for the data. */
+  readonly isUndersized?: () => boolean;
 }
 
 export class MemberHealth {
@@ -157,6 +159,7 @@ export class MemberHealth {
     if (this.#options.isStuck?.() === true) return STUCK;
     if (this.#options.isDiskLow()) return DISK_FULL;
     if (this.#options.isDiskStuck()) return 'disk stuck';
+    if (this.#options.isUndersized?.() === true) return 'too little memory';
     if (Math.abs(this.clockOffsetMs) > CLOCK_SKEW_MS_MAX) return 'clock off';
     return this.slowSyncs === null ? null : 'slow disk';
   }

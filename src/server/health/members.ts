@@ -7,11 +7,6 @@ import type { Configuration, Member, NodeId } from '../../raft/types.ts';
 import { type ClientAddress, clientAddressIn, type PeerFacts } from '../../transport/identity.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Notes } from './notes.ts';
-import { allocating } from '../../memory/garbage.ts';
-import { FORMAT_OF } from '../../store/entry-format.ts';
-
-/** Counts as allocated at each check of the heap, so that garbage is also found without any requests. */
-const BACKGROUND_BYTES: number = 2 ** 20;
 
 export interface MembersOptions {
   readonly id: NodeId;
@@ -19,7 +14,7 @@ export interface MembersOptions {
   /** This process's memory capacity for data. Unlimited if omitted. */
   readonly heap?: NodeCapacity;
   /** Hints that this node persists next to its log. If omitted, they are not kept across restarts. */
-  readonly notes?: Pick<Notes, 'clientAddress' | 'noteClientAddress' | 'beginsAt'>;
+  readonly notes?: Pick<Notes, 'clientAddress' | 'noteClientAddress' | 'beginsAt' | 'agreedCapacity'>;
   /** Returns the address at which clients reach this node. */
   readonly clientAddress: () => ClientAddress;
   /** Addresses from `--peers`. The transport tries them, too: addresses may change while a node is down. */
@@ -90,38 +85,6 @@ export class Members {
     if (id === this.#options.id) return this.#options.clientAddress();
     const facts = this.#facts.get(id);
     return facts === undefined ? null : clientAddressIn(facts);
-  }
-
-  /**
-   * The smallest heap capacity among this node and the voters, in bytes of live data, and the nodes that have
-   * it. All members hold the same data, so these nodes limit the whole cluster. Unknown capacities count as
-   * unlimited.
-   */
-  get smallestHeap(): { readonly bytes: number; readonly nodes: readonly NodeId[] } {
-    const { id: self, heap } = this.#options;
-    const heaps = new Map([[self, heap?.bytes ?? Infinity]]);
-    const { voters, outgoing } = configurationOf(this.#node);
-    for (const { id } of [...voters, ...outgoing])
-      if (id !== self) heaps.set(id, this.#facts.get(id)?.heapBytes ?? Infinity);
-    const least = Math.min(...heaps.values());
-    const smallest = Array.from(heaps).filter(([, bytes]) => bytes === least);
-    return { bytes: least, nodes: smallest.map(([id]) => id) };
-  }
-
-  /**
-   * Checks heap usage, because writes are not all that uses memory. The leader is limited by the smallest
-   * heap among the members. `dataBytes`: the data and the pending requests. `format`: the cluster's version.
-   */
-  checkHeap(dataBytes: number, format: number): void {
-    const { heap } = this.#options;
-    if (heap === undefined) return;
-    allocating(BACKGROUND_BYTES);
-    // A member that has not reported yet runs at least the release of the cluster's version.
-    const haveHeadroom =
-      format >= FORMAT_OF.heapHeadroom &&
-      this.all.every(({ id }) => !this.#facts.has(id) || this.#facts.get(id)?.hasHeadroom);
-    heap.setMembers(this.smallestHeap.bytes, haveHeadroom);
-    heap.refresh(dataBytes);
   }
 
   /**

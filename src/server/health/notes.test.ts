@@ -16,6 +16,7 @@ test('the latest values survive a restart, except for the addresses of former me
   const notes = await Notes.open(directory);
   expect([notes.clientAddress(n1), notes.beginsAt]).toEqual([null, null]);
   notes.beginsAt = 5;
+  notes.agreedCapacity = 100;
   notes.noteClientAddress(n1, { host: 'a', port: 1 }, [n1, n2]);
   notes.noteClientAddress(n2, { host: 'b', port: 2 }, [n1, n2]);
   await notes.saved();
@@ -23,6 +24,7 @@ test('the latest values survive a restart, except for the addresses of former me
   expect([second.clientAddress(n1), second.beginsAt]).toEqual([{ host: 'a', port: 1 }, 5]);
   expect(second.watchedUntil).toBe(0);
   second.noteWatchedUntil(7);
+  expect(second.agreedCapacity).toBe(100);
   second.beginsAt = null;
   second.noteClientAddress(n3, { host: 'c', port: 3 }, [n2, n3]);
   await second.saved();

@@ -1,8 +1,8 @@
 /**
  * Hints that a node persists next to its log: the other members' client addresses, so that it can report them
- * before it has reconnected; a new cluster's initial version, until that is in the log; whether the cluster
- * has had a watcher; and whether its archive has diverged. No acknowledged write depends on this file. A
- * missing or corrupt file counts as empty, and write errors are ignored.
+ * before it has reconnected; a new cluster's initial version, until that is in the log; the agreed capacity;
+ * whether the cluster has had a watcher; and whether its archive has diverged. No acknowledged write depends
+ * on this file. A missing or corrupt file counts as empty, and write errors are ignored.
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,6 +16,7 @@ const FILE = 'notes.json';
 interface Content {
   readonly clients: Readonly<Record<string, ClientAddress>>;
   readonly beginsAt: number | null;
+  readonly agreedCapacity: number;
   readonly watchedUntil: number | undefined;
   readonly divergedBackup?: string | undefined;
 }
@@ -24,16 +25,21 @@ export class Notes {
   readonly #path: string;
   readonly #clients: Map<string, ClientAddress>;
   #beginsAt: number | null;
+  #agreedCapacity: number;
   #watchedUntil: number | undefined;
   #divergedBackup: string | undefined;
   /** The latest write. At most one write is queued after the one in progress. */
   #writing: Promise<void> = Promise.resolve();
   #isWriteQueued = false;
 
-  private constructor(directory: string, { clients, beginsAt, watchedUntil, divergedBackup }: Content) {
+  private constructor(
+    directory: string,
+    { clients, beginsAt, agreedCapacity, watchedUntil, divergedBackup }: Content,
+  ) {
     this.#path = join(directory, FILE);
     this.#clients = new Map(Object.entries(clients));
     this.#beginsAt = beginsAt;
+    this.#agreedCapacity = agreedCapacity;
     this.#watchedUntil = watchedUntil;
     this.#divergedBackup = divergedBackup;
   }
@@ -66,6 +72,17 @@ export class Notes {
   set beginsAt(version: number | null) {
     if (version === this.#beginsAt) return;
     this.#beginsAt = version;
+    this.#write();
+  }
+
+  /** See `capacity-plan.ts`. 0 if it is unknown. */
+  get agreedCapacity(): number {
+    return this.#agreedCapacity;
+  }
+
+  set agreedCapacity(bytes: number) {
+    if (bytes === this.#agreedCapacity) return;
+    this.#agreedCapacity = bytes;
     this.#write();
   }
 
@@ -106,6 +123,7 @@ export class Notes {
       const content: Content = {
         clients: Object.fromEntries(this.#clients),
         beginsAt: this.#beginsAt,
+        agreedCapacity: this.#agreedCapacity,
         watchedUntil: this.#watchedUntil ?? 0,
         divergedBackup: this.#divergedBackup,
       };
@@ -126,6 +144,7 @@ function contentOf(text: string): Content {
     const {
       clients: given,
       beginsAt,
+      agreedCapacity,
       isWatched,
       divergedBackup,
       watchedUntil = isWatched === false ? 0 : null,
@@ -139,10 +158,11 @@ function contentOf(text: string): Content {
     return {
       clients,
       beginsAt: typeof beginsAt === 'number' ? beginsAt : null,
+      agreedCapacity: typeof agreedCapacity === 'number' ? agreedCapacity : 0,
       watchedUntil: typeof watchedUntil === 'number' ? watchedUntil : undefined,
       divergedBackup: typeof divergedBackup === 'string' ? divergedBackup : undefined,
     };
   } catch {
-    return { clients: {}, beginsAt: null, watchedUntil: undefined };
+    return { clients: {}, beginsAt: null, agreedCapacity: 0, watchedUntil: undefined };
   }
 }
