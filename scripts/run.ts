@@ -29,12 +29,14 @@ const GROUPS: Readonly<Record<string, Group>> = {
     programs: {
       ...Object.fromEntries(WORKLOADS.map((name) => [name, `test/soak/main.ts ${name}`])),
       cpu: 'test/soak/cpu/main.ts',
+      endurance: 'test/soak/age/endurance.ts',
       extremes: 'test/soak/extremes/main.ts',
       http: 'test/soak/http/main.ts',
       large: 'test/soak/large/main.ts',
       memory: 'test/soak/memory/main.ts',
       shards: 'test/soak/shards/main.ts',
       upgrade: 'test/soak/upgrade/main.ts',
+      week: 'test/soak/age/week.ts',
     },
   },
   bench: {

@@ -9,6 +9,11 @@ export const MAIN: string = join(ROOT, 'dist/cli/main.js');
 /** What `import 'kvorum'` loads, as a URL. */
 export const LIBRARY: string = new URL('../../dist/embedded/index.js', import.meta.url).href;
 
+/** Returns the entry script for the option `--dist`. */
+export function mainOf(dist: string): string {
+  return dist === '' ? MAIN : resolve(dist, 'cli/main.js');
+}
+
 /** Makes `directory` an installation of the package. */
 export function copyBuildTo(directory: string): void {
   copyBuild(ROOT, directory);

@@ -1,5 +1,7 @@
 /** The command line of the long-running tests, such as `npm run soak -- replicas`. */
 import { parseArgs } from 'node:util';
+import { nodeLogs } from './node-logs.ts';
+import type { Cluster } from './nodes/cluster.ts';
 import { numberOption } from './number-option.ts';
 
 /** A failure whose message is a complete report. The run has kept the directories and logs of its nodes. */
@@ -40,4 +42,20 @@ export async function soak<Defaults extends Flags>(
 export function forMinutes(minutes: number): () => boolean {
   const end = performance.now() + minutes * 60_000;
   return () => performance.now() < end;
+}
+
+/**
+ * Runs `work`, and destroys the cluster even after a failure or a signal, because its directories are large.
+ * An interrupted `work` continues, so the caller must exit the process.
+ */
+export async function destroyAfter<Result>(cluster: Cluster, work: () => Promise<Result>): Promise<Result> {
+  const interrupted = new Promise<never>((_, reject) => process.on('SIGINT', reject).on('SIGTERM', reject));
+  try {
+    return await Promise.race([work(), interrupted]);
+  } catch (error) {
+    console.error(nodeLogs());
+    throw error;
+  } finally {
+    await cluster.destroy();
+  }
 }

@@ -41,9 +41,13 @@ export async function retryTransient<T>(send: () => Promise<T>): Promise<T> {
     try {
       return await send();
     } catch (error) {
-      const isTransient = /^(?:UNKNOWN|CLUSTERDOWN|MOVED|LOADING) /.test((error as Error).message);
-      if (!isTransient || performance.now() > deadline) throw error;
+      if (!isTransient(error) || performance.now() > deadline) throw error;
       await sleep(POLL_MS);
     }
   }
+}
+
+/** Whether a change of leader explains this error reply. */
+export function isTransient(error: unknown): boolean {
+  return /^(?:UNKNOWN|CLUSTERDOWN|MOVED|LOADING) /.test((error as Error).message);
 }

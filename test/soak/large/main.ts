@@ -5,34 +5,20 @@
  *   npm run soak -- large [--size 1536] [--memory <2 × size + 512>] [--dist <another build>]
  *   npm run soak -- large --against <another build> [--size 1536] [--memory <7 × size + 512>]
  */
-import { resolve } from 'node:path';
 import { Cluster } from '../../support/nodes/cluster.ts';
-import { MAIN } from '../../support/build.ts';
-import { nodeLogs } from '../../support/node-logs.ts';
-import { soak } from '../../support/soak.ts';
+import { mainOf } from '../../support/build.ts';
+import { destroyAfter, soak } from '../../support/soak.ts';
 import { Operations } from './operations.ts';
 import { describeRestart, type Restart, restartAlone } from './restart.ts';
 
-const interrupted = new Promise<never>((_, reject) => process.on('SIGINT', reject).on('SIGTERM', reject));
-interrupted.catch(() => {});
-
-/** The directories are large, so they are removed even after a failure. */
 async function withCluster<Result>(
   nodes: number,
   memoryMib: number,
   dist: string,
   run: (cluster: Cluster) => Promise<Result>,
 ): Promise<Result> {
-  const main = dist === '' ? MAIN : resolve(dist, 'cli/main.js');
-  const cluster = await Cluster.start(nodes, ['--memory', `${memoryMib}mb`], main);
-  try {
-    return await Promise.race([run(cluster), interrupted]);
-  } catch (error) {
-    console.error(nodeLogs());
-    throw error;
-  } finally {
-    await cluster.destroy();
-  }
+  const cluster = await Cluster.start(nodes, ['--memory', `${memoryMib}mb`], mainOf(dist));
+  return destroyAfter(cluster, () => run(cluster));
 }
 
 await soak({ size: 1536, memory: 0, dist: '', against: '' }, async ({ size, memory, dist, against }) => {

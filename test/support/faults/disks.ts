@@ -9,8 +9,8 @@ export async function asRoot(...command: string[]): Promise<void> {
   await run(command[0]!, command.slice(1));
 }
 
-export function mountDisk(directory: string, uid: number): Promise<void> {
-  const options = `size=${DISK_MIB}m,uid=${uid},mode=755`;
+export function mountDisk(directory: string, uid: number, mib: number = DISK_MIB): Promise<void> {
+  const options = `size=${mib}m,uid=${uid},mode=755`;
   return asRoot('mount', '-t', 'tmpfs', '-o', options, 'kvorum-test', directory);
 }
 

@@ -142,7 +142,7 @@ export class Cluster {
       id,
       port,
       httpPort,
-      directory: join(this.root, id),
+      directory: this.directoryOf(id),
       logFile: join(this.root, `${id}.log`),
       entry,
       main: MAIN,
@@ -193,6 +193,10 @@ export class Cluster {
     return child.once('exit', () => {
       if (node.process === child) this.crashed.add(node);
     });
+  }
+
+  protected directoryOf(id: string): string {
+    return join(this.root, id);
   }
 
   /** Returns the arguments of `kvorum serve` that give a node its identity, addresses and directories. */

@@ -1,7 +1,7 @@
 /** Changes the membership of a cluster of processes, and waits for the result. */
 import type { ClusterView } from '../../../src/server/engine/status-view.ts';
 import { until } from '../wait.ts';
-import { type Cluster, type HttpAddress, jsonOf, nodeIdOf, request } from './cluster.ts';
+import { type Cluster, type HttpAddress, jsonOf, nodeIdOf, type NodeProcess, request } from './cluster.ts';
 
 /** Requests a membership change from the leader's HTTP API, and retries until the change is done. */
 export async function change(cluster: Cluster, line: string): Promise<void> {
@@ -21,5 +21,15 @@ export async function voters(
     const view = await jsonOf<ClusterView>(request(await cluster.leader(), 'GET /v1/cluster'));
     const now = view?.configuration.voters.map(({ id }) => nodeIdOf(id));
     return view?.changing === false && now?.sort().join() === ids.toSorted().join();
+  });
+}
+
+/** Makes a node the leader, unless it is already. */
+export async function transferTo(cluster: Cluster, to: NodeProcess): Promise<void> {
+  await until(`${to.id} to lead`, async () => {
+    const leader = await cluster.leader();
+    if (leader !== to)
+      await cluster.request(leader, 'POST /v1/cluster/transfer', { to: to.id }).catch(() => {});
+    return leader === to;
   });
 }

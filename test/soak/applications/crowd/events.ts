@@ -3,8 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { MAIN } from '../../../support/build.ts';
 import type { Processes } from '../../../support/faults/processes.ts';
 import type { Cluster, NodeProcess } from '../../../support/nodes/cluster.ts';
-import { change, voters } from '../../../support/nodes/members.ts';
-import { until } from '../../../support/wait.ts';
+import { change, transferTo, voters } from '../../../support/nodes/members.ts';
 
 /** Long enough for a node to notice, and too short for an election. */
 const STALL_MS = 600;
@@ -34,12 +33,7 @@ async function stop({ machines, node }: Target): Promise<void> {
 /** Moves leadership away from a leader, or to a follower. */
 async function transfer({ cluster, node }: Target): Promise<void> {
   const to = node === (await cluster.leader()) ? await cluster.follower() : node;
-  await until(`${to.id} to lead`, async () => {
-    const leader = await cluster.leader();
-    if (leader !== to)
-      await cluster.request(leader, 'POST /v1/cluster/transfer', { to: to.id }).catch(() => {});
-    return leader === to;
-  });
+  await transferTo(cluster, to);
 }
 
 /** Ids are never reused, so the machine comes back as a new member. */
