@@ -91,21 +91,32 @@ export class Checks {
   private readonly subjects: readonly Subject[];
   private readonly numberOf: (entry: Entry) => number;
   private readonly leaders = new Map<number, NodeId>();
-  private readonly written: (Written[] | undefined)[] = [];
+  private readonly written: Record<number, Written[]> = {};
   /** By index: the term of the committed entry, and the term of the leader that committed it. */
-  private readonly committedTerm: Term[] = [];
-  private readonly committedBy: number[] = [];
+  private readonly committedTerm: Record<number, Term> = {};
+  private readonly committedBy: Record<number, number> = {};
   /** By index: hash of the state machine after the entry. */
-  private readonly states: number[] = [0];
+  private readonly states: Record<number, number> = { 0: 0 };
   private readonly seen = new Map<NodeId, Seen>();
   /** Smallest log index that a new read must observe. */
   private readFloor = 0;
 
-  /** `numberOf` returns the number of the proposal that became this entry. */
-  constructor(subjects: readonly Subject[], numberOf: (entry: Entry) => number = proposalOf) {
+  /**
+   * All nodes start from `snapshot`. `numberOf` returns the number of the proposal that became this entry.
+   */
+  constructor(
+    subjects: readonly Subject[],
+    snapshot: SnapshotMeta | null,
+    numberOf: (entry: Entry) => number = proposalOf,
+  ) {
     this.subjects = subjects;
     this.numberOf = numberOf;
     for (const subject of subjects) this.joined(subject);
+    if (snapshot === null) return;
+    this.committedIndex = this.configurationIndex = snapshot.index;
+    this.configuration = snapshot.configuration;
+    this.committedTerm[snapshot.index] = snapshot.term;
+    this.states[snapshot.index] = snapshot.checksum;
   }
 
   /** Adds a node. */

@@ -38,6 +38,7 @@ import { Coverage } from './coverage.ts';
 import { Disk, type Mutation } from './disk.ts';
 import { check, Failure } from './failure.ts';
 import { HEALTHY_NETWORK, Network, type NetworkConditions } from './network.ts';
+import { clockStart, type Origin, snapshotAt, ZERO } from './origin.ts';
 import { Random } from './random.ts';
 import { type Process, Schedule } from './schedule.ts';
 import { Trace, type TraceRecord } from './trace.ts';
@@ -45,6 +46,7 @@ import { newConfiguration, numberedMembers } from '../../src/raft/testing/config
 
 export interface ClusterOptions {
   readonly seed: number;
+  readonly origin: Origin;
   readonly voters: number;
   readonly learners: number;
   readonly heartbeatMs: number;
@@ -77,6 +79,7 @@ export const FAST_HARDWARE: Hardware = {
 };
 
 export const CALM: Omit<ClusterOptions, 'seed'> = {
+  origin: ZERO,
   voters: 3,
   learners: 0,
   heartbeatMs: 100,
@@ -248,12 +251,14 @@ export class Cluster {
     this.trace = new Trace(options.watch);
     const members = numberedMembers(options.voters + options.learners, 'first');
     const configuration = newConfiguration(members, options.voters);
+    const snapshot = snapshotAt(options.origin, configuration);
     this.hosts = members.map(({ id }) => {
       const disk = new Disk(configuration, options.mutation);
+      if (snapshot !== null) disk.startFrom(snapshot);
       return new Host(id, disk, Random.of(options.seed, id), options.hardware.disk);
     });
     for (const host of this.hosts) this.byId.set(host.id, host);
-    this.checks = new Checks(this.hosts);
+    this.checks = new Checks(this.hosts, snapshot);
     this.network = new Network(
       this.schedule,
       options.seed,
@@ -358,7 +363,7 @@ export class Cluster {
     check(host.node === null, 'DC', () => `${host.id} is up`);
     const { options } = this;
     const { disk, random } = host;
-    host.clockBase = random.below(1_000_000);
+    host.clockBase = clockStart(options.origin, random);
     host.clockSince = this.now;
     host.pausedUntil = 0;
     host.unhealthy = null;

@@ -75,6 +75,13 @@ export class Disk {
     );
   }
 
+  /** Replaces the initial log with the snapshot of an origin. */
+  startFrom(snapshot: SnapshotMeta): void {
+    this.hardState = { ...this.hardState, term: snapshot.term };
+    this.addFile(snapshot);
+    this.resetTo(snapshot);
+  }
+
   /** Returns a copy of the data directory, like one that an operator would make. */
   copy(): Disk {
     const copy = new Disk(null, this.mutation);
@@ -174,12 +181,7 @@ export class Disk {
       if (!this.hardState.recovering) this.lost = new Map();
     }
     const { snapshot } = persist;
-    if (stages >= 2 && snapshot !== null) {
-      this.snapshot = snapshot;
-      this.compacted = { index: snapshot.index, term: snapshot.term };
-      this.entries = [];
-      this.commit = snapshot.index;
-    }
+    if (stages >= 2 && snapshot !== null) this.resetTo(snapshot);
     const first = persist.entries[0]?.index;
     if (first === undefined) {
       if (stages >= 3) this.commit = persist.commit;
@@ -189,6 +191,13 @@ export class Disk {
     const written = Math.min(persist.entries.length, stages - 3);
     for (let at = 0; at < written; at += 1) this.entries.push(persist.entries[at] as Entry);
     if (stages > 3 + persist.entries.length) this.commit = persist.commit;
+  }
+
+  private resetTo(snapshot: SnapshotMeta): void {
+    this.snapshot = snapshot;
+    this.compacted = { index: snapshot.index, term: snapshot.term };
+    this.entries = [];
+    this.commit = snapshot.index;
   }
 
   private forgetTail(random: Random): void {

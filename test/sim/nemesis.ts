@@ -22,6 +22,7 @@ import {
 import type { Mutation } from './disk.ts';
 import { HEALTHY_NETWORK, type NetworkConditions } from './network.ts';
 import { clearFaults, quietMs } from './quiet.ts';
+import { originOf } from './origin.ts';
 import { Random } from './random.ts';
 
 const FAULTS = [
@@ -85,6 +86,7 @@ export function plan(seed: number, mutation: Mutation | null): { options: Cluste
   const options: ClusterOptions = {
     ...CALM,
     seed,
+    origin: originOf(seed),
     // Mostly three or five voters. The unusual sizes have their own corner cases.
     voters: random.pick([3, 3, 3, 3, 5, 5, 5, 1, 2, 4]),
     learners: random.chance(0.15) ? 1 : 0,

@@ -36,7 +36,7 @@ function servingMs(cluster: Cluster): number {
 /** Returns the time in ms that a node may need to fetch and replay the longest log, entry by entry. */
 export function catchUpMs({ options, hosts, slowEntries }: Cluster): number {
   const { disk, link } = options.hardware;
-  const entries = Math.max(...hosts.map((host) => host.disk.lastIndex));
+  const entries = Math.max(...hosts.map((host) => host.disk.lastIndex)) - options.origin.index;
   let applyMs = 0;
   for (const { ms } of slowEntries.values()) applyMs += ms * SLOWNESS_MAX;
   return entries * (REPLAY_DISK_WRITES * disk.maxMs + 2 * link.maxMs) + applyMs;

@@ -165,6 +165,7 @@ class Shrinker {
 
   private simplify(): void {
     const plain: Partial<ClusterOptions>[] = [
+      { origin: CALM.origin },
       { limits: {} },
       { snapshotEntries: 0 },
       { snapshotTail: 0 },

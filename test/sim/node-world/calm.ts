@@ -1,9 +1,11 @@
 /** A world without random faults, for scripted scenarios. */
+import { ZERO } from '../origin.ts';
 import type { Machine } from './machine.ts';
 import { NodeWorld, type NodeWorldOptions } from './world.ts';
 
 export const CALM: NodeWorldOptions = {
   seed: 1,
+  origin: ZERO,
   voters: 3,
   learners: 0,
   majorityHasCorrectClocks: true,

@@ -3,11 +3,14 @@
  * stepped.
  */
 import type { Clock } from '../../../src/server/clock.ts';
+import { clockStart, type Origin } from '../origin.ts';
 import type { Random } from '../random.ts';
 import type { Process, Schedule } from '../schedule.ts';
 
-/** Wall-clock time at which all runs start, in ms since 1970. */
-export const EPOCH_MS = 1_700_000_000_000;
+/** Returns the wall-clock time at which a run starts, in ms since 1970. */
+export function epochOf({ wallMs }: Origin): number {
+  return wallMs ?? 1_700_000_000_000;
+}
 
 export class MachineClock {
   /** Clock speed relative to virtual time. */
@@ -16,16 +19,18 @@ export class MachineClock {
   #since = 0;
   /** Skew of the wall clock, in ms. */
   wallOffsetMs = 0;
+  readonly #epochMs: number;
   readonly #schedule: Schedule;
   readonly #random: Random;
   /** Called when a timer has fired. */
   readonly #disturbed: () => void;
 
-  constructor(parts: { schedule: Schedule; random: Random; disturbed: () => void }) {
+  constructor(parts: { origin: Origin; schedule: Schedule; random: Random; disturbed: () => void }) {
     this.#schedule = parts.schedule;
     this.#random = parts.random;
     this.#disturbed = parts.disturbed;
-    this.#base = parts.random.below(1_000_000);
+    this.#base = clockStart(parts.origin, parts.random);
+    this.#epochMs = epochOf(parts.origin);
   }
 
   set rate(rate: number) {
@@ -51,7 +56,7 @@ export class MachineClock {
     return {
       monotonic: () => this.#monotonic(),
       waited: () => this.#monotonic(),
-      wall: () => Math.floor(EPOCH_MS + this.#schedule.now + this.wallOffsetMs),
+      wall: () => Math.floor(this.#epochMs + this.#schedule.now + this.wallOffsetMs),
       after,
       every: (ms, callback) => {
         let cancel = (): void => undefined;

@@ -18,6 +18,7 @@ import {
   type HardState,
   type Index,
   type NodeId,
+  type SnapshotMeta,
   type Term,
 } from '../../../src/raft/types.ts';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
@@ -25,9 +26,11 @@ import type { Driver } from '../../../src/server/engine/driver.ts';
 import type { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import type { CrashHistory } from '../../../src/server/rescue/rescue.ts';
 import type { StateMachine } from '../../../src/store/state-machine.ts';
-import type { Reply } from '../../../src/store/testing/harness.ts';
+import { type Reply, snapshotOf } from '../../../src/store/testing/harness.ts';
 import { type Wal, WalError } from '../../../src/wal/wal.ts';
 import type { Subject } from '../checks.ts';
+import { snapshotAt } from '../origin.ts';
+import { storeAt } from '../origin-store.ts';
 import type { Process } from '../schedule.ts';
 import { MachineClock } from './clock.ts';
 import { newProgram, type Program, sharedProgram } from './copies.ts';
@@ -108,6 +111,7 @@ export class Machine implements Subject, Process {
    */
   #program: Program | null = null;
   readonly #world: NodeWorld;
+  readonly #originSnapshot: SnapshotMeta | null;
   readonly #bootstrap: { readonly hardState: HardState; readonly entries: readonly Entry[] };
 
   constructor(world: NodeWorld, id: NodeId, configuration: Configuration) {
@@ -117,8 +121,9 @@ export class Machine implements Subject, Process {
     const disturbed = (): void => world.disturb();
     this.storage = new Disk({ schedule, random, coverage, disturbed });
     this.storage.blockBytes = world.options.blockBytes ?? this.storage.blockBytes;
-    this.clock = new MachineClock({ schedule, random, disturbed });
-    const term = asTerm(1);
+    const { origin } = world.options;
+    this.clock = new MachineClock({ origin, schedule, random, disturbed });
+    const term = asTerm(Math.max(1, origin.term));
     this.#bootstrap = {
       hardState: { term, vote: null, recovering: false },
       entries: [
@@ -131,6 +136,8 @@ export class Machine implements Subject, Process {
       ],
     };
     this.disk = new Shadow(id, this.#bootstrap.hardState, this.#bootstrap.entries);
+    this.#originSnapshot = snapshotAt(origin, configuration);
+    if (this.#originSnapshot !== null) this.disk.startFrom(this.#originSnapshot);
   }
 
   get program(): Program {
@@ -173,17 +180,36 @@ export class Machine implements Subject, Process {
     });
   }
 
+  get #walOptions() {
+    return {
+      directory: DIRECTORY,
+      fsync: 'always',
+      segmentBytes: this.#world.options.segmentBytes,
+      identity: { clusterId: 'c1', nodeId: this.id, group: GROUP },
+      bootstrap: this.#bootstrap,
+    } as const;
+  }
+
+  /** Creates the directory of an old cluster. This takes no virtual time, so no fault can interrupt it. */
+  async #writeOrigin(snapshot: SnapshotMeta): Promise<void> {
+    const { wal } = await this.program.Wal.open({
+      ...this.#walOptions,
+      storage: this.storage.mountForSetup(),
+    });
+    const writer = await wal.createSnapshot(snapshot);
+    for (const block of snapshotOf(storeAt(this.#world.options.origin))) await writer.write(block);
+    await wal.resetToSnapshot(await writer.finish());
+    await wal.close();
+  }
+
   async #boot(): Promise<void> {
     const world = this.#world;
     const clock = this.clock.of(this);
     const { program } = this;
+    if (this.life === 0 && this.#originSnapshot !== null) await this.#writeOrigin(this.#originSnapshot);
     const { wal, recovered, notes, selected } = await program.Wal.open({
-      directory: DIRECTORY,
+      ...this.#walOptions,
       storage: this.storage.mount(this, (ms, task) => clock.every(ms, task)),
-      fsync: 'always',
-      segmentBytes: world.options.segmentBytes,
-      identity: { clusterId: 'c1', nodeId: this.id, group: GROUP },
-      bootstrap: this.#bootstrap,
       select: program.isSkipRecord,
       onFailure: (error) => this.ended(error),
     });

@@ -6,6 +6,7 @@
 import { BLOCK_BYTES, SECTOR_BYTES } from '../../../src/wal/storage.ts';
 import type { Effect } from '../../../src/raft/types.ts';
 import { HEALTHY_NETWORK } from '../network.ts';
+import { originOf } from '../origin.ts';
 import { Random } from '../random.ts';
 import type { TraceRecord } from '../trace.ts';
 import type { Machine } from './machine.ts';
@@ -60,6 +61,7 @@ export function planNodes(
   const blockBytes = Random.of(seed, 'blocks').pick([SECTOR_BYTES, BLOCK_BYTES]);
   const options: NodeWorldOptions = {
     seed,
+    origin: originOf(seed),
     // Mostly three or five voters. The unusual sizes have their own corner cases.
     voters: random.pick([3, 3, 3, 3, 3, 5, 5, 1, 2, 4]),
     learners: random.chance(0.15) ? 1 : 0,

@@ -6,7 +6,7 @@
 import { FORMAT_OF } from '../../../src/store/entry-format.ts';
 import { proposedSince } from '../../../src/store/replicated/exactly-once.ts';
 import { Caller, type CallerOptions, type ClientRequest, type RequestOutcome } from './caller.ts';
-import { EPOCH_MS } from './clock.ts';
+import { epochOf } from './clock.ts';
 import { Session } from './session.ts';
 import type { NodeWorld } from './world.ts';
 
@@ -29,7 +29,7 @@ interface Write {
 export class RetryingClient extends Caller {
   readonly #name: string;
   readonly #timeoutMs: number;
-  #timeOffsetMs = EPOCH_MS;
+  #timeOffsetMs = epochOf(this.world.options.origin);
   #write: Write | null = null;
   #writes = 0;
   /** The last acknowledged value, and those of unknown calls, which may each appear once. */

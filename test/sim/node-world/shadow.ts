@@ -57,6 +57,12 @@ export class Shadow implements DurableState {
     this.#entries = [...entries];
   }
 
+  /** Replaces the initial log with the snapshot of an origin. */
+  startFrom(snapshot: SnapshotMeta): void {
+    this.saved(snapshot);
+    this.#reset(snapshot);
+  }
+
   get lastIndex(): Index {
     return asIndex(this.#base.index + this.#entries.length);
   }

@@ -123,8 +123,18 @@ export class Disk {
 
   /** Returns the storage for one process. Operations that are pending when it dies never complete. */
   mount(process: Process, every: Storage['every']): Storage {
-    const operate = <T>(operation: Operation, path: string, work: Work<T>): Promise<T> =>
-      this.#operate(process, operation, path, work);
+    return this.#storage((operation, path, work) => this.#operate(process, operation, path, work), every);
+  }
+
+  /** Returns a storage without delays or faults, for the files that exist before a run. */
+  mountForSetup(): Storage {
+    return this.#storage(
+      async (_operation, _path, work) => work.run(),
+      () => () => undefined,
+    );
+  }
+
+  #storage(operate: Operate, every: Storage['every']): Storage {
     return {
       blockBytes: this.blockBytes,
       makeDirectory: async () => undefined,

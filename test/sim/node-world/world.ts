@@ -39,11 +39,12 @@ import { Checks } from '../checks.ts';
 import { Coverage } from '../coverage.ts';
 import { check, Failure, type Invariant } from '../failure.ts';
 import { Network } from '../network.ts';
+import { type Origin, snapshotAt } from '../origin.ts';
 import { Random } from '../random.ts';
 import { Schedule } from '../schedule.ts';
 import { Trace, type TraceRecord } from '../trace.ts';
 import type { Caller } from './caller.ts';
-import { EPOCH_MS } from './clock.ts';
+import { epochOf } from './clock.ts';
 import { type ClientOptions, SimulatedClient } from './clients.ts';
 import { NodeCoverage, type NodeScenario } from './coverage.ts';
 import { GeneratingClient } from './generating-client.ts';
@@ -58,6 +59,7 @@ import { newConfiguration, numberedMembers } from '../../../src/raft/testing/con
 
 export interface NodeWorldOptions {
   readonly seed: number;
+  readonly origin: Origin;
   readonly voters: number;
   readonly learners: number;
   /** A majority of the voters always have correct clocks. */
@@ -162,11 +164,11 @@ export class NodeWorld {
   onStartFailed: ((machine: Machine) => void) | null = null;
   readonly #byId = new Map<NodeId, Machine>();
   /** By index: a hash over all entries up to there, and the digest of the store. */
-  readonly #states: number[] = [0];
+  readonly #states: Record<number, number> = {};
   readonly #digests = new Map<number, string>();
   /** By index: the applied entries, and a cheap summary of the store after each. */
-  readonly #entries: Entry[] = [];
-  readonly #summaries: string[] = [];
+  readonly #entries: Record<number, Entry> = {};
+  readonly #summaries: Record<number, string> = {};
   /** By machine: the last index at which its store matched the others. */
   readonly #equal = new Map<Machine, number>();
   readonly #portraits = new Map<number, ReadonlyMap<string, string>>();
@@ -185,7 +187,9 @@ export class NodeWorld {
     const configuration = newConfiguration(members, options.voters);
     this.machines = members.map(({ id }) => new Machine(this, id, configuration));
     for (const machine of this.machines) this.#byId.set(machine.id, machine);
-    this.checks = new Checks(this.machines, ({ payload }) => this.#numbers.get(payload) ?? -1);
+    this.#states[options.origin.index] = 0;
+    const snapshot = snapshotAt(options.origin, configuration);
+    this.checks = new Checks(this.machines, snapshot, ({ payload }) => this.#numbers.get(payload) ?? -1);
     this.network = new Network(
       this.schedule,
       this.random.seed(),
@@ -552,7 +556,7 @@ export class NodeWorld {
    * store's summary matches that of the other nodes (invariant SM).
    */
   #compareSummaries({ id }: Machine, { appliedIndex, time, size, expiring, bytes }: StateMachine): void {
-    const aheadMs = time - EPOCH_MS - this.now;
+    const aheadMs = time - epochOf(this.options.origin) - this.now;
     if (this.options.majorityHasCorrectClocks && aheadMs > CLOCKS_AGREE_MS)
       this.fail('TI', `entry ${appliedIndex} is ${aheadMs} ms ahead of the clocks of a majority`);
     const outline = `${size} keys, ${expiring} of them with a TTL, ${bytes} bytes`;

@@ -35,8 +35,8 @@ export async function loseAndRecover(world: World, unsharded: readonly Snapshot[
   await time.sleep(random.spread(30, 500));
   world.note(`${lost.name} is lost, and comes back from its ${plan.copy}`);
   lost.end();
-  const origin = { lost, copy, keepsId: plan.copy.endsWith('directory') };
-  const group = (groups[at] = new Group(world, lost.name, lost.urls.length, origin));
+  const source = { lost, copy, keepsId: plan.copy.endsWith('directory') };
+  const group = (groups[at] = new Group(world, lost.name, lost.urls.length, source));
   oracle.replace(lost, group);
   const owners = groups.flatMap(({ name, witness: { shard } }) =>
     name === group.name ? [] : shard.state!.map.filter(({ owner }) => owner === name),

@@ -5,15 +5,16 @@
  */
 import { createHash } from 'node:crypto';
 import { asIndex, asTerm, type Entry, EntryType } from '../../../src/raft/types.ts';
-import { StateMachine } from '../../../src/store/state-machine.ts';
+import type { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored } from '../../../src/store/testing/harness.ts';
 import { successorId } from '../../../src/wal/cluster-id.ts';
+import { storeAt } from '../origin-store.ts';
 import { SimNode, type Snapshot } from './node.ts';
 import { checkReadable } from './upgrade.ts';
 import type { World } from './world.ts';
 
 /** For a restored group: the lost group that it replaces, and a snapshot of that group. */
-interface Origin {
+interface Source {
   readonly lost: Group;
   readonly copy: Snapshot;
   /** True for a copy of the data directories, false for a backup. */
@@ -28,6 +29,7 @@ export class Group {
   readonly nodes: SimNode[];
   /** The URLs at which the previous release is installed. */
   readonly old: Set<string>;
+  /** The entries after the origin. */
   readonly committed: Entry[];
   /** A reference replica. It applies each entry as soon as it is committed, and never installs a snapshot. */
   readonly witness: StateMachine;
@@ -42,23 +44,32 @@ export class Group {
   readonly #world: World;
   #uncommitted: Entry[] = [];
 
-  constructor(world: World, name: string, size: number, origin?: Origin) {
+  constructor(world: World, name: string, size: number, source?: Source) {
     this.#world = world;
     this.name = name;
     const id = createHash('md5')
-      .update(`${name} ${origin === undefined}`)
+      .update(`${name} ${source === undefined}`)
       .digest();
     this.clusterId =
-      origin?.keepsId === true ? origin.lost.clusterId : successorId(origin?.lost.clusterId ?? null, id);
-    this.admitsClients = origin === undefined;
+      source?.keepsId === true ? source.lost.clusterId : successorId(source?.lost.clusterId ?? null, id);
+    this.admitsClients = source === undefined;
     this.urls = Array.from({ length: size }, (_, at) => `http://${name}-${at}`);
-    this.old = new Set(world.plan.isUpgraded && origin === undefined ? this.urls : []);
-    this.witness = origin === undefined ? new StateMachine() : restored(origin.copy);
-    this.committed = origin?.lost.committed.slice(0, this.witness.appliedIndex) ?? [];
-    this.term = this.committed.at(-1)?.term ?? 0;
-    this.clockOffsetMs = origin?.lost.clockOffsetMs ?? 0;
-    this.nodes = this.urls.map((url) => new SimNode(world, this, url, origin?.copy ?? null));
+    this.old = new Set(world.plan.isUpgraded && source === undefined ? this.urls : []);
+    const { origin } = world.plan;
+    this.witness = source === undefined ? storeAt(origin) : restored(source.copy);
+    this.committed = source?.lost.committed.slice(0, this.witness.appliedIndex - origin.index) ?? [];
+    this.term = this.committed.at(-1)?.term ?? origin.term;
+    this.clockOffsetMs = source?.lost.clockOffsetMs ?? 0;
+    this.nodes = this.urls.map((url) => new SimNode(world, this, url, source?.copy ?? null));
     this.#elect();
+  }
+
+  get commitIndex(): number {
+    return this.#world.plan.origin.index + this.committed.length;
+  }
+
+  committedAt(index: number): Entry | undefined {
+    return this.committed[index - this.#world.plan.origin.index - 1];
   }
 
   append(node: SimNode, entry: Entry): void {
@@ -115,7 +126,7 @@ export class Group {
     if (alive.length === 0) return void world.time.after(20, () => this.#elect(kept));
     for (const entry of kept) this.#commit(entry);
     const leader = (this.leader = world.random.pick(alive));
-    const [index, term] = [asIndex(this.committed.length + 1), asTerm(++this.term)];
+    const [index, term] = [asIndex(this.commitIndex + 1), asTerm(++this.term)];
     leader.lead(term, index);
     this.append(leader, { index, term, type: EntryType.noop, payload: new Uint8Array(0) });
     for (const node of alive)

@@ -123,7 +123,7 @@ export class Nemesis {
     world.time.after(random.chance(0.5) ? 0 : world.delay(), () => {
       // The fault hits before the commit, between the commit and the leader's reply, or after the reply.
       const isApplied = (leader?.store.appliedIndex ?? 0) >= entry.index;
-      const when = group.committed[entry.index - 1] !== entry ? 'before' : isApplied ? 'after' : 'in';
+      const when = group.committedAt(entry.index) !== entry ? 'before' : isApplied ? 'after' : 'in';
       if (!world.faultsStopped) world.count(`fault ${when} ${type}`);
       this.#inject(fault, target);
     });

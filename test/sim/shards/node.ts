@@ -25,8 +25,9 @@ import { Shards } from '../../../src/server/shards/shards.ts';
 import type { MemberStatus } from '../../../src/server/status.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../../src/store/entry-format.ts';
 import { merged, type SlotMap } from '../../../src/store/slots/slot-map.ts';
-import { StateMachine } from '../../../src/store/state-machine.ts';
+import type { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored, snapshotOf } from '../../../src/store/testing/harness.ts';
+import { storeAt } from '../origin-store.ts';
 import type { Group } from './group.ts';
 import type { World } from './world.ts';
 
@@ -91,8 +92,8 @@ export class SimNode {
     this.isOld = group.old.has(url);
     this.startedFrom = snapshot;
     this.#members = group.urls.map(memberAt);
-    const store = (this.store = snapshot === null ? new StateMachine() : restored(snapshot));
-    const clock = (this.#clock = world.time.clockOf(this, () => group.clockOffsetMs));
+    const store = (this.store = snapshot === null ? storeAt(world.plan.origin) : restored(snapshot));
+    const clock = (this.#clock = world.time.clockOf(this, () => group.clockOffsetMs, world.plan.origin));
     this.version = this.#versionOf(store);
     this.slotsChanged = new Signal(clock);
     this.events = new StoreEvents(store);
@@ -171,7 +172,7 @@ export class SimNode {
     });
     this.#watchFence();
     world.coverage.watchPipelines(this);
-    this.#startAt(group.committed.length);
+    this.#startAt(group.commitIndex);
   }
 
   get caughtUp(): boolean {
@@ -315,12 +316,12 @@ export class SimNode {
 
   #catchUp(): void {
     const { store, group } = this;
-    if (!this.leading && group.committed.length - store.appliedIndex > 8 && this.#world.random.chance(0.2)) {
+    if (!this.leading && group.commitIndex - store.appliedIndex > 8 && this.#world.random.chance(0.2)) {
       const { leader } = group;
       if (leader !== null && !leader.store.isEmptied && leader.store.appliedIndex > store.appliedIndex)
         return this.#install(leader.snapshot());
     }
-    for (let entry; (entry = group.committed[store.appliedIndex]) !== undefined; ) {
+    for (let entry; (entry = group.committedAt(store.appliedIndex + 1)) !== undefined; ) {
       // A deposed leader that has not noticed yet receives no entries of later terms.
       if (this.leading && entry.term > this.term) break;
       if (entry.type === EntryType.batch) this.#requests.apply(entry);
@@ -365,7 +366,7 @@ export class SimNode {
     if (this.#leader === null) return this.#requests.readsFailed([id], 'notLeader');
     const { group } = this;
     // The oldest state that Raft allows the read to see.
-    const index = Math.max(group.committed.length, this.#leader.#firstOfTerm);
+    const index = Math.max(group.commitIndex, this.#leader.#firstOfTerm);
     this.#reads.set(id, Infinity);
     this.#clock.after(this.#world.delay(), () => {
       if (!this.#reads.has(id) || group.leader !== this.#leader || group.term !== this.term) return;

@@ -1,6 +1,7 @@
 /** Runs a scripted test in the simulator, in virtual time, without random faults. */
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import type { Ranges } from '../../../src/store/slots/ranges.ts';
+import { ZERO } from '../origin.ts';
 import { block, type RequestFactory, command } from './caller.ts';
 import type { Group } from './group.ts';
 import type { SimNode } from './node.ts';
@@ -96,6 +97,7 @@ export async function runScripted(
   nodes = 1,
 ): Promise<void> {
   const calm = {
+    origin: ZERO,
     faults: [],
     steps: [],
     outage: null,

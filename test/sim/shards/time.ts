@@ -3,9 +3,10 @@
  * triggers.
  */
 import type { Clock } from '../../../src/server/clock.ts';
+import type { Origin } from '../origin.ts';
 import { Schedule } from '../schedule.ts';
 
-/** Wall-clock time at which a run starts, in ms since 1970. */
+/** Wall-clock time at which a run from zero starts, in ms since 1970. */
 const EPOCH = 1_800_000_000_000;
 /**
  * Duration of one turn of the event loop. If it were zero, a batch that waits for a pause in the requests
@@ -57,13 +58,14 @@ export class Time {
   }
 
   /** Returns the clock of a process. Its timers stop when the process dies. */
-  clockOf(owner: { readonly isAlive: boolean }, offsetMs: () => number): Clock {
+  clockOf(owner: { readonly isAlive: boolean }, offsetMs: () => number, origin: Origin): Clock {
+    const monotonic = (): number => (origin.monotonicMs ?? 0) + this.now;
     const after: Clock['after'] = (ms, run) =>
       this.after(Math.max(ms, TURN_MS), () => owner.isAlive && run());
     return {
-      monotonic: () => this.now,
-      waited: () => this.now,
-      wall: () => EPOCH + this.now + offsetMs(),
+      monotonic,
+      waited: monotonic,
+      wall: () => (origin.wallMs ?? EPOCH) + this.now + offsetMs(),
       after,
       soon: (run) => void after(0, run),
       every: (ms, run) => {

@@ -27,6 +27,7 @@
  * | SL | only transactions lock slots, briefly; those neither change nor migrate | `transaction-oracle.ts` |
  */
 import { snapshotOf } from '../../../src/store/testing/harness.ts';
+import { type Origin, originOf } from '../origin.ts';
 import { Random } from '../random.ts';
 import { Admin, type Order, ORDERS } from './admin.ts';
 import { type Action, ACTIONS, Clients, RARE_ACTIONS } from './clients.ts';
@@ -55,6 +56,7 @@ const LOCK_CLIENTS = 4;
  * many kinds is frequent among a few.
  */
 export interface Plan {
+  readonly origin: Origin;
   /** Length of the phase with faults, in ms of virtual time. */
   readonly faultPhaseMs: number;
   readonly shards: number;
@@ -92,7 +94,7 @@ export const LOCKS_ONLY: Partial<Plan> = {
   isUpgraded: false,
 };
 
-function planOf(random: Random, fixed: Partial<Plan>): Plan {
+function planOf(random: Random, origin: Origin, fixed: Partial<Plan>): Plan {
   const some = <Item>(items: readonly Item[], share: number): Item[] =>
     items.filter(() => random.chance(share));
   const hasDisaster = random.chance(0.2);
@@ -102,6 +104,7 @@ function planOf(random: Random, fixed: Partial<Plan>): Plan {
   // know which shards exist, and the oracle must not mistake an eviction for data loss.
   const fits = (item: Order | Fault): boolean => !hasDisaster || !['add', 'remove', 'memory'].includes(item);
   return {
+    origin,
     shards: random.pick([2, 2, 3]),
     nodes: random.pick([2, 2, 2, 3]),
     chunkBytes: random.pick([200, 600, 2000, 50_000]),
@@ -169,7 +172,7 @@ export class World {
 
   constructor(seed: number, fixed: Partial<Plan>, trace?: (line: string) => void) {
     this.random = Random.of(seed, 'shards');
-    this.plan = planOf(this.random, fixed);
+    this.plan = planOf(this.random, originOf(seed), fixed);
     this.#trace = trace;
     this.note(JSON.stringify(this.plan));
     this.clients = new Clients(this);
