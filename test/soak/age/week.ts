@@ -25,6 +25,12 @@ const DATA_MIB = 56;
 /** Four times the data plus 1 GiB, and twice the data for backups. */
 const DISK_MIB = 4 * DATA_MIB + 1024 + 2 * DATA_MIB;
 const MIB_PER_HOUR = 2;
+/**
+ * On a slow machine, a day goes on until each node has written these, so that a week still fills the disks.
+ */
+const BACKUPS_PER_DAY_MIN = 3;
+/** Only detects a hang. */
+const HOURS_PER_DAY_MAX = 200;
 const VISIT_INTERVAL_MS = 1000;
 const NEVER_SHORT = 'the backups never ran short of space; raise --days or --hour';
 
@@ -83,10 +89,12 @@ async function fillAndUpgrade(cluster: ClusterOnDisks, hourMs: number): Promise<
 async function runDays(cluster: ClusterOnDisks, days: number, hourMs: number): Promise<void> {
   using mix = new Mix();
   await mix.start(cluster.nodes, VISIT_INTERVAL_MS);
-  let wasShort = false;
   for (let day = 1; day <= days; day++) {
     const [alarms, before] = [new Set<string>(), backupsWritten(cluster)];
-    for (let hour = 0; hour < 24; hour++) {
+    const lacksBackups = (): boolean =>
+      backupsWritten(cluster).some((count, at) => count < before[at]! + BACKUPS_PER_DAY_MIN);
+    for (let hour = 0; hour < 24 || lacksBackups(); hour++) {
+      if (hour > HOURS_PER_DAY_MAX) throw new SoakError('a node has stopped writing backups');
       const rejection = await passHour(cluster, hourMs);
       if (rejection !== null)
         throw new SoakError(`day ${day}, hour ${hour}: ${rejection}\n${describeDisks(cluster)}`);
@@ -96,13 +104,12 @@ async function runDays(cluster: ClusterOnDisks, days: number, hourMs: number): P
     console.log(`day ${day}: ${describeDisks(cluster)}; alarms: ${[...alarms].join(', ') || 'none'}`);
     // Clients do not notice one full follower.
     if (alarms.has('disk-nearly-full')) throw new SoakError('a disk was full');
-    if (backupsWritten(cluster).some((count, at) => count === before[at]))
-      throw new SoakError('a node wrote no backup for a day');
-    wasShort ||= alarms.has('backup-retention');
   }
   await mix.finish();
   console.log(`${mix.requests} requests, ${mix.interruptions} interruptions by elections`);
-  if (!wasShort) throw new SoakError(NEVER_SHORT);
+  // Slow backups cover the configured time with fewer files, so the alarm backup-retention may stay off.
+  if (!cluster.nodes.some((node) => cluster.logOf(node).includes('removed the oldest backups')))
+    throw new SoakError(NEVER_SHORT);
 }
 
 enterMountNamespace();
