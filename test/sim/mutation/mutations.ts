@@ -561,6 +561,14 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'node',
   },
   {
+    name: 'wide-numbers',
+    fault: 'messages carry only the low 32 bits of indexes and terms',
+    file: 'transport/codec.ts',
+    find: '(value - low) / TWO_TO_32',
+    replace: '0',
+    world: 'node',
+  },
+  {
     name: 'random-per-entry',
     fault: 'the random numbers of a write depend on how many reads the node has served',
     file: 'store/state-machine.ts',
