@@ -7,7 +7,6 @@
  */
 import { quorumValue } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/types.ts';
-import { reserveOf } from '../../memory/data-limit.ts';
 
 /** Machines of the same nominal size differ by up to this fraction. */
 const TOLERANCE_SHARE = 0.05;
@@ -46,19 +45,19 @@ export function planCapacity(facts: CapacityFacts): CapacityPlan {
   // The data may outgrow a voter only while a majority runs without it.
   const least = Math.min(...capacities);
   const ofMajority = quorumValue(configuration, (id) => (isConnected(id) ? capacityOf(id) : least));
-  return { agreed, enforced: Math.min(capacityOf(self), ofMajority, ...sufficient) };
+  const ofUnreported = agreed > 0 && capacities.includes(Infinity) ? agreed : Infinity;
+  return { agreed, enforced: Math.min(capacityOf(self), ofMajority, ofUnreported, ...sufficient) };
 }
 
 function nextAgreed(facts: CapacityFacts, voters: readonly NodeId[]): number {
-  const { capacityOf, isConnected, excessAt } = facts;
+  const { agreed, capacityOf, isConnected, excessAt } = facts;
   const capacities = voters.map(capacityOf);
   // An operator who gives every voter less memory has asked for a lower limit.
-  const agreed = Math.min(facts.agreed, Math.max(...capacities));
+  if (capacities.every((capacity) => isBelow(capacity, agreed))) return Math.min(...capacities);
   const accepted = voters.filter(
     (id) => !isBelow(capacityOf(id), agreed) || (isConnected(id) && excessAt(capacityOf(id)) <= 0),
   );
   const least = Math.min(...accepted.map(capacityOf));
-  // A voter that has not reported may return unchanged. It is expected until the data has outgrown it.
-  const expectsVoter = capacities.includes(Infinity) && excessAt(agreed) <= reserveOf(agreed);
-  return expectsVoter || least === Infinity ? Math.min(agreed, least) : least;
+  // A voter that has not reported may return unchanged.
+  return capacities.includes(Infinity) ? Math.min(agreed, least) : least;
 }

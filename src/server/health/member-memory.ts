@@ -56,7 +56,10 @@ export class MemberMemory {
   get smallest(): NodeId[] {
     const { self, members, configuration } = this.#options;
     const voters = members.all.map(({ id }) => id).filter((id) => isVoter(configuration(), id));
-    return [...new Set([self, ...voters])].filter((id) => this.#capacityOf(id) === this.#plan.enforced);
+    const nodes = [...new Set([self, ...voters])].filter(
+      (id) => this.#capacityOf(id) === this.#plan.enforced,
+    );
+    return nodes.length > 0 ? nodes : voters.filter((id) => this.#capacityOf(id) === Infinity);
   }
 
   /** Returns the members that have too little memory for the data. */
@@ -71,7 +74,7 @@ export class MemberMemory {
   /** Describes how much memory the node needs; `null` if it has enough, or has not reported its capacity. */
   shortage(id: NodeId, capacity: number = this.#capacityOf(id)): string | null {
     const { heap, store } = this.#options;
-    const { agreed } = this.#plan;
+    const agreed = this.#plan.agreed || this.#plan.enforced;
     if (heap === undefined || !isBelow(capacity, agreed)) return null;
     const limit = heap.limitAt(capacity);
     if (store.bytes <= limit) return null;
