@@ -32,7 +32,8 @@ export class BlockPages {
 
   /** Call after a full garbage collection. */
   startSweep(): void {
-    for (const page of this.#blocks.keys()) this.#unswept.add(page);
+    // A sweep runs backwards, so that no dead cell is copied into a gap.
+    for (const page of [...this.#blocks.keys()].reverse()) this.#unswept.add(page);
   }
 
   /** Returns whether another step is needed. */
@@ -41,10 +42,11 @@ export class BlockPages {
     for (const page of this.#unswept) {
       if (left <= 0) return true;
       const blocks = this.#blocksOf(page);
-      for (let at = 0; at < blocks.length; ) {
-        if (blocks[at]?.deref() !== undefined) at++;
-        else if (left-- > 0) this.#free(page, at);
-        else return true;
+      for (let at = blocks.length - 1; at >= 0; at--) {
+        while (at < blocks.length && blocks[at]?.deref() === undefined) {
+          if (left-- <= 0) return true;
+          this.#free(page, at);
+        }
       }
       left -= blocks.length;
       this.#unswept.delete(page);
