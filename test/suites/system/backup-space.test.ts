@@ -56,11 +56,12 @@ test.runIf(canMount())(
 );
 
 test.runIf(canMount())('a node that starts without a free byte takes the space of its archive', async () => {
-  const { cluster, node, overwrite, expectRestorable } = await setUp(640 * MiB);
+  const { cluster, node, overwrite, alarms, expectRestorable } = await setUp(640 * MiB);
   await overwrite(12);
   await cluster.kill(node);
   await fill(node, 0);
   await cluster.launch(node);
+  await expect.poll(alarms).toContain('backup-retention');
   await expectRestorable();
 });
 
