@@ -28,8 +28,8 @@ export abstract class HeapCapacity {
   /** The store at the last measurement, and its result. */
   protected store: StoreSample = EMPTY_STORE;
   protected current: DataLimit = { ...UNMEASURED, outside: this.#outsideAtStart };
-  /** Whether the next collection may count old values. */
-  protected hadOldValues = false;
+  /** Whether the next collection may count old values. Its marking may have begun while they were alive. */
+  #hadOldValues = false;
 
   constructor(plan: MemoryPlan) {
     watchCollections();
@@ -70,8 +70,8 @@ export abstract class HeapCapacity {
 
   protected measure(counted: number): void {
     const store = (this.store = this.#sampleStore());
-    const hadOldValues = this.hadOldValues || store.holdsOldValues;
-    this.hadOldValues = this.#hasCollected ? store.holdsOldValues : hadOldValues;
+    const hadOldValues = this.#hadOldValues || store.holdsOldValues;
+    this.#hadOldValues = this.#hasCollected ? store.holdsOldValues : hadOldValues;
     const sample = {
       counted,
       store,

@@ -250,7 +250,8 @@ test('objects that a collection finds during a snapshot lower the limit only if 
   expect([limitAfter(850), heap.started]).toEqual([680, 0]);
   capacity.observe(() => ({ ...EMPTY_STORE, holdsOldValues: false }));
   capacity.refresh(670 * MIB);
-  expect([heap.started, limitAfter(850)]).toEqual([1, 570]);
+  // The next collection may have begun marking before the snapshot ended.
+  expect([heap.started, limitAfter(850), limitAfter(850)]).toEqual([1, 680, 570]);
 });
 
 test('the index for listings lowers the limit only by what packed keys have not paid for', () => {

@@ -142,8 +142,7 @@ export class NodeCapacity extends HeapCapacity {
   protected override measure(counted: number): void {
     super.measure(counted);
     // Only a collection without old values shows whether they were the cause.
-    if (this.current.excusesOldValues && !this.store.holdsOldValues && this.#collect())
-      this.hadOldValues = false;
+    if (this.current.excusesOldValues && !this.store.holdsOldValues) this.#collect();
   }
 
   /**
