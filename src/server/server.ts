@@ -350,6 +350,7 @@ class Server {
       replyStreams: this.#replyStreams,
       clusterId: wal.identity.clusterId,
       settings: () => driver.view.memberSettings(),
+      archiveTime: () => this.#backups.archiveTime,
       clock: systemClock,
       interruptions: this.#interruptions,
       logger: this.#logger,

@@ -16,6 +16,7 @@ import type { Notes } from '../health/notes.ts';
 import { routeInternal, type Router } from '../routing/router.ts';
 import type { RemoteShards } from '../shards/map/remote-shards.ts';
 import { orNull } from '../shards/node.ts';
+import type { ShardReport } from '../shards/rpc.ts';
 import type { BackupStatus } from '../status.ts';
 import { ConfigError } from '../config/values.ts';
 import { Copies } from './copies.ts';
@@ -23,18 +24,19 @@ import type { ArchiveSpace, Retention } from './retention.ts';
 import { BackupSchedule } from './schedule.ts';
 import { SharedDisk } from './shared-disk.ts';
 
-/** A shard that hangs must not delay a round by more than the shortest `--backup-log-every`. */
-const TIMESTAMP_WAIT_MS = 1000;
+/** A shard that hangs delays a round by up to twice this time. */
+const REPORT_WAIT_MS = 1000;
 /** How long the log waits for old backups to be removed. It must not seem stuck. */
 const RECLAIM_WAIT_MS = 250;
 
 /** Asks the other shards that a restore needs: the first one, and those with slots. */
-function timestampsOf(remoteShards: RemoteShards, first: string | undefined): Promise<number[]> {
+function reportsOf(
+  remoteShards: RemoteShards,
+  first: string | undefined,
+): Promise<(ShardReport | undefined)[]> {
   const needed = new Set([first, ...remoteShards.map.map(({ owner }) => owner)]);
-  const ask = async (name: string): Promise<number> => {
-    const response = await orNull(remoteShards.ask(name, { type: 'report' }, { ms: TIMESTAMP_WAIT_MS }));
-    return response?.result.timestamp ?? response?.result.time ?? 0;
-  };
+  const ask = async (name: string): Promise<ShardReport | undefined> =>
+    (await orNull(remoteShards.ask(name, { type: 'report' }, { ms: REPORT_WAIT_MS })))?.result;
   return Promise.all(
     remoteShards.all.flatMap(({ record: { name } }) => (needed.has(name) ? [ask(name)] : [])),
   );
@@ -90,6 +92,7 @@ export class Backups {
         segmentBytes: wal.segmentBytes,
         isReceivingSnapshot: () => driver.diskSpace.isReceivingSnapshot,
       });
+    const reports = () => reportsOf(parts.remoteShards, store.shard.state?.shards[0]?.name);
     this.#schedule = new BackupSchedule({
       ...parts,
       disk: this.#disk,
@@ -98,7 +101,8 @@ export class Backups {
       copies: this.#copies,
       addEntry: (time) =>
         router.call(routeInternal(driver, true), callOfMessage({ type: 'forget', ids: [], time })),
-      otherTimestamps: () => timestampsOf(parts.remoteShards, store.shard.state?.shards[0]?.name),
+      otherTimestamps: async () => (await reports()).map((report) => report?.timestamp ?? report?.time ?? 0),
+      otherArchiveTimes: async () => (await reports()).map((report) => report?.archiveTime ?? null),
       upToDate,
       shard: () => partOf(store),
     });
@@ -114,6 +118,10 @@ export class Backups {
       .makeRoom({ bytes, mayTruncateLog: true })
       .then(() => (this.#isReclaiming = false));
     await Promise.race([removal, sleep(RECLAIM_WAIT_MS, undefined, { ref: false })]);
+  }
+
+  get archiveTime(): number | null {
+    return this.#schedule?.archiveTime ?? null;
   }
 
   get areOnDataDisk(): boolean {

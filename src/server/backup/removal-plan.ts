@@ -6,8 +6,15 @@
  * 2. The oldest backup goes first, with the log up to the next one. The newest backup always stays.
  * 3. If the log after that backup is what takes the space, a new backup replaces it.
  * 4. That log is truncated only if this lets the data, or the new backup, be written.
+ * 5. Shards are restored to a time that all their archives have. The backup for the latest such time is not
+ *    given up for the reserve.
  */
 import type { ArchiveFile, Catalogue } from '../../backup/catalogue.ts';
+
+export interface ArchiveFacts extends Pick<Catalogue, 'backups' | 'logs'> {
+  /** The timestamp up to which all other shards have archived their logs. */
+  readonly othersTime: number;
+}
 
 export interface Room {
   /** The free space that the data does not need now. May be negative. */
@@ -37,7 +44,7 @@ export function totalBytes(files: readonly ArchiveFile[], bytesOf: FileSize): nu
 }
 
 export function planRemoval(
-  { backups, logs }: Pick<Catalogue, 'backups' | 'logs'>,
+  { backups, logs, othersTime }: ArchiveFacts,
   bytesOf: FileSize,
   { spareBytes, reserveBytes, negligibleBytes }: Room,
   demand: Demand,
@@ -54,8 +61,10 @@ export function planRemoval(
     spare += bytesOf(file);
   };
   const newestFirst = logs.toSorted((one, other) => other.last - one.last);
+  const commonAt = backups.findLastIndex(({ time }) => time < othersTime);
   for (const [at, oldestKept] of backups.entries()) {
-    if (!isShort()) return { files, truncatesLog: false, isBackupDue: false };
+    const keepsCommon = at > 0 && at - 1 === commonAt && spare >= 0;
+    if (!isShort() || keepsCommon) return { files, truncatesLog: false, isBackupDue: false };
     remove(backups[at - 1]);
     while ((newestFirst.at(-1)?.last ?? Infinity) <= oldestKept.last) remove(newestFirst.pop());
   }

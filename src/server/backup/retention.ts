@@ -26,6 +26,8 @@ export interface RetentionOptions {
   readonly disk: Pick<SharedDisk, 'detect' | 'room' | 'marginBytes' | 'snapshotBytes' | 'releaseMs'> | null;
   /** Whether the files continue this node's history. */
   readonly isOwn: (catalogue: Catalogue) => Promise<boolean>;
+  /** Resolves to the timestamp that each other shard's archive has reached; null if that is unknown. */
+  readonly otherArchiveTimes: () => Promise<(number | null)[]>;
   /** Called when files were removed for space. */
   readonly onRemoved: () => void;
   /** Withdraws the archive's claim to have recent writes. Called before and after the log is truncated. */
@@ -57,6 +59,8 @@ export class Retention {
   #reservedBytes = 0;
   /** When files were last removed for space, on the monotonic clock. */
   #removedAt = -Infinity;
+  /** See `ArchiveFacts.othersTime`. */
+  #othersTime = 0;
   #removal: Promise<void> = Promise.resolve();
   #problem = '';
 
@@ -77,7 +81,10 @@ export class Retention {
 
   /** Call before each round. Never rejects. */
   async maintain(): Promise<void> {
-    await this.#options.disk?.detect();
+    const { disk, otherArchiveTimes } = this.#options;
+    await disk?.detect();
+    if (disk === null || (await disk.room()) === null) return;
+    this.#othersTime = Math.min(...(await otherArchiveTimes()).map((time) => time ?? this.#othersTime));
     await this.makeRoom({ bytes: 0, mayTruncateLog: false });
   }
 
@@ -127,7 +134,12 @@ export class Retention {
     const isWriter = (note?.node ?? config.id) === config.id;
     const allowed = { ...demand, mayTruncateLog: demand.mayTruncateLog && isWriter };
     const planFor = async (backups: readonly ArchiveFile[]) =>
-      planRemoval({ backups, logs: catalogue.logs }, bytesOf, (await disk.room()) ?? before, allowed);
+      planRemoval(
+        { backups, logs: catalogue.logs, othersTime: this.#othersTime },
+        bytesOf,
+        (await disk.room()) ?? before,
+        allowed,
+      );
     let plan = await planFor(catalogue.backups);
     if (plan.files.length > 0) {
       if (!(await isOwn(catalogue))) return;

@@ -31,7 +31,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
   const log: Entry[] = [];
   const [id, folder] = [asNodeId('n1'), join(root, clusterId)];
   let now = 0;
-  const clocks = { behindMs: 0, ofOtherShards: [] as number[] };
+  const clocks = { behindMs: 0, ofOtherShards: [] as number[], ofOtherArchives: [] as (number | null)[] };
   const skipRecords: SkipRecord[] = [];
   const driver = {
     leading: true,
@@ -92,6 +92,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
     driver,
     wal,
     otherTimestamps: () => Promise.resolve(clocks.ofOtherShards),
+    otherArchiveTimes: () => Promise.resolve(clocks.ofOtherArchives),
     addEntry: () => Promise.resolve(),
     upToDate,
   });
@@ -511,6 +512,19 @@ test('the data gets the space of the newest log without a leader, and the status
   driver.leading = true;
   await round(250);
   expect([schedule.status.lastArchiveAt, await at(null)]).toEqual([210_000, '210']);
+});
+
+test('the backup that restores the same time as the other shards stays, also while one of them is down', async () => {
+  const { disk, clocks, live, files, at } = await withThreeBackups();
+  disk.room = async () => ({ spareBytes: 1000, reserveBytes: Infinity, negligibleBytes: 0 });
+  clocks.ofOtherArchives = [245_000, 50_000];
+  await live(250);
+  clocks.ofOtherArchives = [255_000, null];
+  await live(260);
+  expect(await at(50)).toBe('10');
+  clocks.ofOtherArchives = [265_000, 200_000];
+  await live(270);
+  expect([files('.backup').length, await at(200)]).toEqual([2, '110']);
 });
 
 test('a file system that frees space late does not lose a backup at each check', async () => {

@@ -63,7 +63,7 @@ const HANG_MS = 120_000;
 const STOP_MS_MAX = 2000;
 const DISK_POLL_MS = 5;
 
-export interface ScheduleOptions {
+export interface ScheduleOptions extends Pick<RetentionOptions, 'disk' | 'otherArchiveTimes'> {
   readonly config: Pick<
     Config,
     'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs' | 'requireBackupMarker'
@@ -75,7 +75,6 @@ export interface ScheduleOptions {
   >;
   readonly wal: Pick<Wal, 'identity' | 'firstIndex' | 'read' | 'hold' | 'freeBytes'>;
   readonly copies: Copies;
-  readonly disk: RetentionOptions['disk'];
   readonly notes: Pick<Notes, 'divergedBackup'>;
   /** Returns this node's shard, if there are several. */
   readonly shard?: () => ShardPart | undefined;
@@ -162,6 +161,11 @@ export class BackupSchedule {
       newer: this.#newer ?? null,
       shortened: this.retention.shortfallAt(driver.now()),
     };
+  }
+
+  /** The timestamp up to which the log is archived; null if that is unknown. */
+  get archiveTime(): number | null {
+    return this.#reached.time || null;
   }
 
   start(): void {

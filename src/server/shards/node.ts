@@ -44,6 +44,8 @@ export interface ShardNode {
   readonly clusterId: string;
   /** Returns the flags of this shard's members. */
   readonly settings?: () => readonly NodeSettings[];
+  /** See `BackupSchedule.archiveTime`. */
+  readonly archiveTime?: () => number | null;
   readonly clock: Clock;
   readonly interruptions?: Interruptions;
   readonly logger: Pick<Logger, 'info' | 'warn'>;

@@ -92,6 +92,8 @@ export interface ShardReport {
   readonly time: number;
   /** The Lamport timestamp. Missing before release 0.6.0. */
   readonly timestamp?: number;
+  /** See `BackupSchedule.archiveTime`. Missing before release 0.9.0. */
+  readonly archiveTime?: number | null;
   /** What the migration to this shard is waiting for. Only the leader reports it. */
   readonly waitsFor: string | null;
   /** Why no shard can be added to this cluster, or null if one can. */

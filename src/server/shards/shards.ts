@@ -391,6 +391,7 @@ export class Shards {
       writeNumber: store.writeNumber,
       time: store.time,
       timestamp: timestampOf(store),
+      archiveTime: node.archiveTime?.() ?? null,
       waitsFor: this.#mover.waitsFor,
       obstacle: whyNoShardCanBeAdded(store),
       isFenced: this.own.isFenced,

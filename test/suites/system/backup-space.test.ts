@@ -1,12 +1,13 @@
 /** Scheduled backups on the same small disk as the data. */
 import { randomBytes } from 'node:crypto';
-import { rmSync } from 'node:fs';
+import { globSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { archived, restored } from '../../support/backups.ts';
 import { canMount, fill, MiB, onSmallDisk } from '../../support/faults/small-disk.ts';
 import { request } from '../../support/nodes/cluster.ts';
-import { emptyCluster } from '../../support/resources.ts';
+import { Sharded } from '../../support/nodes/sharded.ts';
+import { emptyCluster, folder, startCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 
@@ -26,6 +27,7 @@ async function setUp(diskBytes: number) {
   return {
     cluster,
     node,
+    backups,
     alarms: async () => JSON.stringify((await cluster.status(node))?.alarms),
     /** Each round adds about 12 MiB to the archive. */
     overwrite: async (rounds: number) => {
@@ -74,5 +76,28 @@ test.runIf(canMount())(
     await expect.poll(alarms).toMatch(/in use: .* for the data, 12\.\d MiB for backups in /);
     rmSync(join(node.directory, 'filler'));
     await expectRestorable();
+  },
+);
+
+test.runIf(canMount())(
+  'a shard keeps the backup that can be restored with a shard that is down',
+  async () => {
+    const { cluster, backups, overwrite, alarms } = await setUp(320 * MiB);
+    const otherBackups = folder();
+    const other = await startCluster(1, ['--backup-to', otherBackups, '--backup-log-every', '1s']);
+    const [sharded, otherNode] = [new Sharded(cluster, other), await other.leader()];
+    await sharded.addAll();
+    await sharded.move(`${await call<number>(otherNode, 'CLUSTER', 'KEYSLOT', 'moved')}`, 's2');
+    await call(otherNode, 'SET', 'moved', '1');
+    for (const shard of [other, cluster, cluster]) await archived(shard);
+    await other.kill(otherNode);
+    const newest = () => globSync(`${backups}/*/*.backup`).sort().at(-1);
+    for (const first = newest(); newest() === first; ) await overwrite(1);
+    // The reserve must stay short when the node compacts its log.
+    await overwrite(3);
+    const copy = await (await restored(backups, otherBackups, '--merge')).cluster.leader();
+    expect(await call(copy, 'GET', 'moved')).toBe('1');
+    await other.launch(otherNode);
+    await expect.poll(alarms).toContain('backup-retention');
   },
 );
