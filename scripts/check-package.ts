@@ -1,9 +1,9 @@
 /**
  * Tests the package as it would be published. Packs it, checks it with publint and arethetypeswrong, and
- * installs it outside the checkout, both from the tarball and from a git URL. A sample program is
- * type-checked against its declarations. The program and a node run on Node 22, 24 and 26; the program also
- * runs on Bun and Deno. The installation uses the oldest Node, or the newest with `--newest`. Prints one line
- * per step, and exits with the output of the first step that fails.
+ * installs it outside the checkout, from the tarball and, with `--git`, also from a git URL. A sample program
+ * is type-checked against its declarations. The program and a node run on Node 22, 24 and 26; the program
+ * also runs on Bun and Deno. The installation uses the oldest Node, or the newest with `--newest`. Prints one
+ * line per step, and exits with the output of the first step that fails.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -68,6 +68,7 @@ const [PACKED, CLONED, RUNTIMES] = [project('packed'), project('cloned'), projec
 const OLDEST = join(RUNTIMES, 'node_modules/oldest/bin/node');
 const NEWEST = join(RUNTIMES, 'node_modules/newest/bin/node');
 const INSTALLER = process.argv.includes('--newest') ? NEWEST : OLDEST;
+const INSTALLATIONS = { package: PACKED, ...(process.argv.includes('--git') && { git: CLONED }) };
 
 function project(name: string): string {
   const path = join(directory, name);
@@ -325,11 +326,11 @@ try {
   await step('arethetypeswrong', () => run(join(TOOLS, 'attw'), [tarball, ...types]) && '');
   await step('other runtimes', installRuntimes);
   await step('installs from the package', () => install(tarball));
-  await step('installs from a git URL', installFromGit);
+  if ('git' in INSTALLATIONS) await step('installs from a git URL', installFromGit);
   await step('a program type-checks', compileProgram);
   await step('npx kvorum --version', checkVersion);
   for (const node of [OLDEST, process.execPath, NEWEST])
-    for (const [from, cwd] of Object.entries({ package: PACKED, git: CLONED })) {
+    for (const [from, cwd] of Object.entries(INSTALLATIONS)) {
       const where = `Node ${run(node, ['--version']).trim()}, from ${from}`;
       await step(`${where}: the program runs`, () => runProgram(node, [], cwd));
       await step(`${where}: a node serves`, () => serve(node, cwd));
