@@ -345,7 +345,7 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
   },
   {
     name: 'kvorum_data_limit_bytes',
-    help: 'Memory that keys and values may take: maxmemory, or the capacity of the smallest voter.',
+    help: 'Memory that keys and values may take: maxmemory, or the capacity of the smallest voter that can hold them.',
     read: ({ driver }) => driver?.memoryLimit,
   },
   {

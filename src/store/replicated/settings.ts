@@ -159,7 +159,7 @@ const SETTINGS: readonly Setting[] = [
     name: 'maxmemory',
     initial: '0',
     summary:
-      'Approximate limit for keys and values on each node, in bytes; 0: the limit of the smallest node. A higher value is rejected',
+      'Approximate limit for keys and values on each node, in bytes; 0: as much as the voters have memory for. A higher value is rejected',
     parse: memory,
   },
   {
