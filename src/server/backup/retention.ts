@@ -23,7 +23,10 @@ export interface RetentionOptions {
   readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep'>;
   readonly archive: Archive;
   /** Null for a bucket. */
-  readonly disk: Pick<SharedDisk, 'detect' | 'room' | 'marginBytes' | 'snapshotBytes' | 'releaseMs'> | null;
+  readonly disk: Pick<
+    SharedDisk,
+    'detect' | 'room' | 'freeBytesOfLocation' | 'marginBytes' | 'snapshotBytes' | 'releaseMs'
+  > | null;
   /** Whether the files continue this node's history. */
   readonly isOwn: (catalogue: Catalogue) => Promise<boolean>;
   /** Resolves to the timestamp that each other shard's archive has reached; null if that is unknown. */
@@ -40,6 +43,8 @@ export interface ArchiveSpace {
   readonly usedBytes: number;
   /** What the configured retention takes at the archive's rate of writes. */
   readonly projectedBytes: number;
+  /** Whether the archive has too little history for that projection. */
+  readonly isNew: boolean;
   readonly room: Room;
 }
 
@@ -48,6 +53,10 @@ export class Retention {
   isBackupDue = false;
   /** The time of the newest backup that was removed for space; 0 for none. */
   removedBackupTime = 0;
+  /**
+   * Set when files were removed from a full location. A backup that is due gets their space before the log.
+   */
+  hasFreedSpace = false;
   readonly #options: RetentionOptions;
   /** Archived files never change, so each is measured once. */
   #sizes = new Map<string, number>();
@@ -76,7 +85,7 @@ export class Retention {
   shortfallAt(now: number): string | null {
     const { backupKeep } = this.#options.config;
     if (this.removedBackupTime === 0 || now >= this.removedBackupTime + this.#lifetimeMs) return null;
-    return `the backups up to ${timeText(this.removedBackupTime)} were removed before --backup-keep ${backupKeep} allowed it, because they share the disk of the data`;
+    return `the backups up to ${timeText(this.removedBackupTime)} were removed before --backup-keep ${backupKeep} allowed it, because they share the disk of the data; they would have expired at ${timeText(this.removedBackupTime + this.#lifetimeMs)}, when this alarm ends`;
   }
 
   /** Call before each round. Never rejects. */
@@ -93,7 +102,7 @@ export class Retention {
    * that the missing ones would have displaced go too. Never rejects.
    */
   prune(fullAt: number | null): Promise<void> {
-    const { config, archive, isOwn } = this.#options;
+    const { config, archive, isOwn, logger } = this.#options;
     return this.#inTurn(async () => {
       const catalogue = await archive.catalogue();
       const unexpired = catalogue.backups.filter(
@@ -104,12 +113,38 @@ export class Retention {
       if (catalogue.outdated(keep).length === 0 || !(await isOwn(catalogue))) return archive.tidy();
       const corrupt = catalogue.backups.length - (await this.#upToNewestIntact(catalogue)).length;
       await archive.prune(catalogue, keep + corrupt);
+      if (fullAt === null || catalogue.outdated(keep + corrupt).length === 0) return;
+      this.hasFreedSpace = true;
+      logger.warn(`${archive.path}: is full; removed all but the newest ${keep + corrupt} of the backups`);
+    });
+  }
+
+  /**
+   * For a full directory on another file system, once its newest backup has expired: truncates the log after
+   * that backup, if this makes room for a new one. Never rejects.
+   */
+  truncateExpiredLog(now: number): Promise<void> {
+    const { archive, disk } = this.#options;
+    return this.#inTurn(async () => {
+      if (disk === null || (await disk.room()) !== null) return;
+      const newest = (await archive.catalogue()).backups.at(-1);
+      if (newest === undefined || newest.time + this.#lifetimeMs > now) return;
+      const expected = (this.#compressionRatio ?? 0) * Math.max(disk.snapshotBytes, disk.marginBytes);
+      const bytes = RETRY_GROWTH * Math.max(expected, await allocatedBytes(archive.pathOf(newest)));
+      const removedAt = this.#removedAt;
+      await this.#removeFor({ bytes, mayTruncateLog: true }, async () => {
+        const spareBytes = await disk.freeBytesOfLocation();
+        return spareBytes === null ? null : { spareBytes, reserveBytes: 0, negligibleBytes: 0 };
+      });
+      this.hasFreedSpace ||= this.#removedAt !== removedAt;
     });
   }
 
   /** Removes what `removal-plan.ts` allows. Never rejects. */
   makeRoom(demand: Demand): Promise<void> {
-    return this.#inTurn(() => this.#removeFor(demand));
+    return this.#inTurn(() =>
+      this.#removeFor(demand, async () => (await this.#options.disk?.room()) ?? null),
+    );
   }
 
   #inTurn(remove: () => Promise<void>): Promise<void> {
@@ -120,10 +155,10 @@ export class Retention {
     }));
   }
 
-  async #removeFor(demand: Demand): Promise<void> {
+  async #removeFor(demand: Demand, room: () => Promise<Room | null>): Promise<void> {
     const { config, archive, disk, isOwn, onRemoved, onTruncation, logger } = this.#options;
     if (disk === null || performance.now() - this.#removedAt < disk.releaseMs) return;
-    const before = await disk.room();
+    const before = await room();
     if (before === null || before.spareBytes - demand.bytes >= before.reserveBytes) return;
     await archive.tidy(STALL_MS_MAX);
     const catalogue = await archive.catalogue();
@@ -137,7 +172,7 @@ export class Retention {
       planRemoval(
         { backups, logs: catalogue.logs, othersTime: this.#othersTime },
         bytesOf,
-        (await disk.room()) ?? before,
+        (await room()) ?? before,
         allowed,
       );
     let plan = await planFor(catalogue.backups);
@@ -206,6 +241,7 @@ export class Retention {
     const periods = Math.max(1, (end.time - (backups[0]?.time ?? end.time)) / config.backupEveryMs);
     return {
       room,
+      isNew: backups.length < 2 && this.removedBackupTime === 0 && config.backupKeep > 1,
       usedBytes: totalBytes(backups, bytesOf) + logBytes,
       projectedBytes: (config.backupKeep + 1) * (totalBytes(backups.slice(-1), bytesOf) + logBytes / periods),
     };

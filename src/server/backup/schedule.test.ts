@@ -64,6 +64,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
     snapshotBytes: 2 ** 20,
     releaseMs: 0,
     detect: async () => {},
+    freeBytesOfLocation: async (): Promise<number | null> => null,
     async room() {
       if (disk.files === null) return null;
       const blockBytes = await allocatedBytes(join(folder, 'writer.json'));
@@ -576,4 +577,37 @@ test.each([
   expect([schedule.status.problem, await at(null)]).toEqual([problem, restored]);
   await live(510, 520, 530, 540, 550);
   expect([schedule.status.problem, await at(null)]).toEqual([null, '550']);
+});
+
+/** Returns a node whose separate location has space for `location.files` archived files. */
+function withSmallLocation(files: number, keep: number) {
+  const [one, location] = [node(), { files }];
+  const free = () => location.files - one.archived().length;
+  one.config.backupKeep = keep;
+  one.disk.freeBytesOfLocation = async () => free() * (await allocatedBytes(join(one.folder, 'writer.json')));
+  const write = one.target.write.bind(one.target);
+  vi.spyOn(one.target, 'write').mockImplementation(async (name, content) => {
+    // A backup takes longer than the log, which must not get its space meanwhile.
+    if (name.endsWith('.backup')) await sleep(50);
+    if (name !== `${'a'.repeat(32)}/writer.json` && free() <= 0)
+      throw Object.assign(new Error('no space'), { code: 'ENOSPC' });
+    await write(name, content);
+  });
+  return { ...one, location };
+}
+
+test('a location that is full of the log after its only backup recovers when that backup expires', async () => {
+  const { live, at, schedule } = withSmallLocation(5, 2);
+  await live(10, 20, 30, 40, 50, 60, 110, 120, 200);
+  expect([schedule.status.problem, await at(null)]).toEqual(['no space', '50']);
+  await live(210, 220, 230, 240);
+  expect([schedule.status.problem, await at(null)]).toEqual([null, '240']);
+});
+
+test('a full location keeps that log if a new backup would not fit without it', async () => {
+  const { live, at, location } = withSmallLocation(5, 1);
+  await live(10, 20, 30, 40, 50);
+  location.files = 1;
+  await live(110, 120, 130, 140);
+  expect(await at(null)).toBe('50');
 });

@@ -262,7 +262,7 @@ export class BackupSchedule {
       this.#backupProblem = null;
     }
     if (part === 'claim') await this.#claim();
-    if (part === 'write' || (part === 'claim' && driver.onlyVoter)) await this.#write(goal, clock);
+    if (part === 'write' || (part === 'claim' && driver.onlyVoter)) await this.#write(goal, clock, fullAt);
     // This comes last, so that an unreadable old folder does not prevent new backups.
     if (this.#newer !== null) {
       const point = restorePointOf(driver.store, this.#options.wal.identity.clusterId);
@@ -329,15 +329,19 @@ export class BackupSchedule {
       );
   }
 
-  async #write(applied: Mark, clock: number): Promise<void> {
+  async #write(applied: Mark, clock: number, fullAt: number | null): Promise<void> {
     const { config, driver } = this.#options;
     this.#writer = config.id;
+    if (fullAt !== null && this.#backup === null) await this.retention.truncateExpiredLog(fullAt);
     if ((this.#roundsToSurvey-- <= 0 || this.#truncations > 0) && !(await this.#survey())) return;
     const goal = await this.#proven(applied, clock);
     // A backup is also due if a skewed clock has dated the newest one far in the future.
     const isOld = Math.abs(applied.time - this.#backupTime) >= config.backupEveryMs;
     const due = isOld || this.#cursor === null || this.#needsBackup || this.retention.isBackupDue;
-    if (this.#roundsToRetry-- <= 0 && due) this.#backup ??= this.#backUp();
+    const { hasFreedSpace } = this.retention;
+    if ((this.#roundsToRetry-- <= 0 || hasFreedSpace) && due) this.#backup ??= this.#backUp();
+    if (hasFreedSpace && this.#backup !== null) return this.#writeNote();
+    this.retention.hasFreedSpace = false;
     // A follower may apply entries before they are on its disk, which may still hold entries that they
     // replace.
     while (driver.durableIndex < goal.last)
@@ -486,6 +490,7 @@ export class BackupSchedule {
       if (!(error instanceof CopyRejected)) this.#backupProblem = this.#describeFailure(error);
       this.#roundsToRetry = retryRounds;
     }
+    this.retention.hasFreedSpace = false;
     this.#backup = null;
     this.#backupIndex = null;
   }

@@ -59,13 +59,18 @@ export class SharedDisk {
     return this.#options.budget.likelyBytes;
   }
 
-  /** Call regularly, because mounts change. Only this method can hang on a remote mount. */
+  /** Call regularly, because mounts change. Unlike {@link room}, it can hang on a remote mount. */
   async detect(): Promise<void> {
     const { dataDir, backupDir } = this.#options;
     const existing = await nearestExisting(backupDir);
     const both = await Promise.all([fileSystemOf(dataDir), fileSystemOf(existing)]).catch(() => null);
     this.isShared = both !== null && shareSpace(...both);
     this.releaseMs = both !== null && COPY_ON_WRITE_TYPES.has(both[1].type) ? COMMIT_MS_MAX : 0;
+  }
+
+  /** Resolves to null if the file system does not report it. */
+  async freeBytesOfLocation(): Promise<number | null> {
+    return (await spaceOf(this.#options.backupDir))?.freeBytes ?? null;
   }
 
   /** Resolves to null if the backups take no space from the data. */

@@ -3,11 +3,17 @@ import { sizeOf } from '../health/alarms.ts';
 import { type Finding, finding } from '../health/finding.ts';
 import type { ArchiveSpace } from './retention.ts';
 
-export function judgeArchiveSpace({ usedBytes, projectedBytes, room }: ArchiveSpace, keep: number): Finding {
+export function judgeArchiveSpace(
+  { usedBytes, projectedBytes, isNew, room }: ArchiveSpace,
+  keep: number,
+): Finding {
   const missing = projectedBytes + Math.min(room.reserveBytes, projectedBytes) - usedBytes - room.spareBytes;
+  const needed = isNew
+    ? `at least ${sizeOf(projectedBytes)}; run this again after the second backup, under the usual load`
+    : `about ${sizeOf(projectedBytes)}`;
   return finding(
     'backups',
-    `backups take ${sizeOf(usedBytes)} of the data's disk, and ${keep} with their log need about ${sizeOf(projectedBytes)}`,
+    `backups take ${sizeOf(usedBytes)} of the data's disk, and ${keep} with their log need ${needed}`,
     missing > 0,
     `the oldest will be removed early: set --backup-to to other storage, add ${sizeOf(Math.max(0, missing))} to the disk, or lower --backup-keep`,
   );

@@ -40,7 +40,11 @@ async function probe(location: string, environment: Environment): Promise<Findin
   try {
     await writeAndRemove(target);
     const findings: Finding[] = [
-      { topic: 'backups', level: 'ok', message: `${location} can be written, read, listed and pruned` },
+      {
+        topic: 'backups',
+        level: 'ok',
+        message: `a small file in ${location} can be written, read, listed and removed`,
+      },
     ];
     const keeps = await target.keepsRemovedFiles();
     if (keeps === false) return findings;

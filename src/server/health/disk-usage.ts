@@ -37,7 +37,8 @@ export async function describeDiskUsage({ dataDir, clusterId, backupDir }: DiskU
   const root = backupDir();
   if (root !== null)
     for (const id of (await readdir(root).catch(() => [])).filter((name) => CLUSTER_ID.test(name))) {
-      const whose = id === clusterId ? 'backups' : 'backups of another cluster or shard';
+      const whose =
+        id === clusterId ? 'backups' : 'backups of another cluster or shard (never removed by this node)';
       users.push({ name: `${whose} in ${join(root, id)}`, bytes: await bytesIn(join(root, id)) });
     }
   const { sizeBytes = 0, freeBytes = 0 } = (await spaceOf(dataDir)) ?? {};
