@@ -183,7 +183,7 @@ function planPromotion(node: Node, role: Leader, id: NodeId, replaces: NodeId | 
   const next = [...voters.filter((voter) => voter.id !== replaces), member];
   if (next.length > VOTERS_MAX) return tooManyVoters(id);
   if (node.undersized.has(id))
-    return reject('notReady', `${id} may have too little memory for the data; retry later`);
+    return reject('notReady', `${id} has less memory, and has not shown that the data fits; retry later`);
   if (!hasCaughtUp(node, role, id)) {
     const match = role.progress.get(id)?.match ?? 0;
     return reject(

@@ -182,9 +182,10 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
           abilities === null
             ? null
             : missingCapability(learner, abilities, driver.store, driver.memberMemory);
-        return missing === null
-          ? add(driver, learner, options.url())
-          : errorResponse(422, 'invalid', missing);
+        if (missing !== null) return errorResponse(422, 'invalid', missing);
+        if (driver.memberMemory.isBelowOwn(abilities?.heapBytes ?? Infinity))
+          await driver.snapshotter.takeIfDataShrunk();
+        return add(driver, learner, options.url());
       });
     },
   );

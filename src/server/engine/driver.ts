@@ -193,6 +193,12 @@ export class Driver implements Engine {
       members: this.members,
       configuration: () => configurationOf(this.#node),
       isConnected,
+      hasLoadedData: (member) => {
+        const report = this.#memberHealth.reportOf(member);
+        return (
+          report !== undefined && (report.apply?.applied ?? Infinity) >= this.#node.log.configurationIndex
+        );
+      },
       decides: () => this.leading && this.#hasAppliedEarlierTerms,
       leaderReport: () => this.#memberHealth.reportOf(this.#node.leader ?? id),
     });

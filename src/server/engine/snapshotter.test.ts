@@ -319,7 +319,7 @@ test('a snapshot starts again with the current state when most of the data are d
 });
 
 /** A snapshotter after one entry that took `applyMs`. `ends` records how each of its files has ended. */
-function afterEntry(applyMs: number, clock = systemClock): { snapshotter: Snapshotter; ends: string[] } {
+function afterEntry(applyMs: number, clock = systemClock) {
   const store = new StateMachine();
   applyEntry(store, 1, 'SET a 1');
   const ends: string[] = [];
@@ -336,7 +336,7 @@ function afterEntry(applyMs: number, clock = systemClock): { snapshotter: Snapsh
   const node = { log, appliedIndex: 1, restoring: null } as unknown as SnapshotterOptions['node'];
   const snapshotter = snapshotterWith({ store, wal, node, clock });
   snapshotter.applied(10, applyMs);
-  return { snapshotter, ends };
+  return { snapshotter, ends, store };
 }
 
 test.each([
@@ -349,6 +349,25 @@ test.each([
   await snapshotter.takeFinal(60_000);
   await expect.poll(() => ends).toEqual(expected);
 });
+
+test.each([
+  [100, 95, []],
+  [10, 1, []],
+  [100, 80, ['finished']],
+])(
+  'a stop after the data has shrunk from %i to %i MiB leaves the snapshots %j',
+  async (peak, now, expected) => {
+    const { snapshotter, ends, store } = afterEntry(0);
+    for (const mib of [peak, now]) {
+      Object.defineProperty(store, 'bytes', { value: mib * 2 ** 20, configurable: true });
+      snapshotter.applied(10, 0);
+    }
+    snapshotter.stop();
+    await snapshotter.takeFinal(60_000);
+    await snapshotter.takeFinal(60_000);
+    expect(ends).toEqual(expected);
+  },
+);
 
 test('the final snapshot is aborted at its time limit', async () => {
   const after = (_ms: number, expire: () => void) => {

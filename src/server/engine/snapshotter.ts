@@ -51,6 +51,9 @@ const FINAL_BYTES_PER_MS = 300_000;
  * A replay also reads and decodes the entries, so it takes about this many times as long as applying them.
  */
 const REPLAY_FACTOR = 2;
+/** A node that can hold the data can also load this much more: as a fraction, or in bytes. */
+const LOAD_MARGIN_SHARE = 0.1;
+const LOAD_MARGIN_BYTES_MIN: number = 16 * 2 ** 20;
 
 /** The log position and configuration that a snapshot of the applied state would have. */
 type AppliedState = Omit<SnapshotMeta, 'bytes' | 'checksum'>;
@@ -90,6 +93,8 @@ interface SnapshotInProgress {
   readonly holdsTooMuch: ((dataBytes: number) => boolean) | undefined;
   readonly reservation: Reservation;
   readonly dropsLog: boolean;
+  /** The largest size of the data since it began. */
+  peakBytes: number;
   aborted: boolean;
   /** It was aborted to free its old values, and starts again with the current state. */
   restarts: boolean;
@@ -106,6 +111,8 @@ export class Snapshotter {
   #last: Pick<SnapshotMeta, 'index' | 'bytes'>;
   /** The size of the data in that snapshot, in memory. */
   dataBytes: number;
+  /** The largest size of the data since that snapshot. A restart or a new member needs memory for it. */
+  #peakBytes: number;
   /** The last snapshot could not be read when another node asked for it, so a newer one is due. */
   #isCorrupt = false;
   /** A snapshot is due immediately, and the log before it is not kept. */
@@ -124,7 +131,7 @@ export class Snapshotter {
   constructor(options: SnapshotterOptions) {
     this.#options = options;
     this.#last = options.snapshot ?? { index: asIndex(0), bytes: 0 };
-    this.dataBytes = options.store.bytes;
+    this.dataBytes = this.#peakBytes = options.store.bytes;
     this.#history.lastAt = Math.floor(options.clock.wall() / 1000);
   }
 
@@ -139,7 +146,24 @@ export class Snapshotter {
     this.#unsavedMs += ms;
     this.#entriesSince += 1;
     this.#bytesSince += bytes;
-    if (this.#taking?.holdsTooMuch?.(this.#options.store.bytes) === true) this.dropOldValues();
+    const dataBytes = this.#options.store.bytes;
+    this.#peakBytes = Math.max(this.#peakBytes, dataBytes);
+    if (this.#taking === null) return;
+    this.#taking.peakBytes = Math.max(this.#taking.peakBytes, dataBytes);
+    if (this.#taking.holdsTooMuch?.(dataBytes) === true) this.dropOldValues();
+  }
+
+  /** Whether loading the snapshot and the log needs clearly more memory than the current data. */
+  get #hasDataShrunk(): boolean {
+    const { bytes } = this.#options.store;
+    return this.#peakBytes - bytes > Math.max(LOAD_MARGIN_BYTES_MIN, bytes * LOAD_MARGIN_SHARE);
+  }
+
+  /** Lets a new member with less memory skip the data that has been deleted. */
+  async takeIfDataShrunk(): Promise<void> {
+    // A snapshot in progress may be from before the deletion.
+    if (this.#hasDataShrunk) await this.#outcome;
+    if (this.#hasDataShrunk) await this.takeNow();
   }
 
   /** Restarts the snapshot in progress, if any, so that it no longer keeps old values alive. */
@@ -183,12 +207,13 @@ export class Snapshotter {
 
   /**
    * Call after {@link stop}. Takes a snapshot if that is cheaper than replaying the log at the next start,
-   * and aborts it after `limitMs`.
+   * or lets it start with less memory. Aborts it after `limitMs`.
    */
   async takeFinal(limitMs: number): Promise<void> {
     const { space, clock, logger, isAllowed } = this.#options;
     const writeMs = space.likelyBytes / FINAL_BYTES_PER_MS;
-    if (this.#unsavedMs < Math.max(FINAL_APPLY_MS_MIN, writeMs / REPLAY_FACTOR)) return;
+    const savesTime = this.#unsavedMs >= Math.max(FINAL_APPLY_MS_MIN, writeMs / REPLAY_FACTOR);
+    if (!savesTime && !this.#hasDataShrunk) return;
     if (writeMs > limitMs || space.spareBytes < 0 || isAllowed?.() === false) return;
     // An aborted snapshot has to remove its file first.
     await this.#outcome;
@@ -249,6 +274,7 @@ export class Snapshotter {
       holdsTooMuch,
       reservation: space.beginSnapshot(),
       dropsLog,
+      peakBytes: store.bytes,
       aborted: false,
       restarts: false,
     };
@@ -294,6 +320,7 @@ export class Snapshotter {
     this.#history.lastAt = Math.floor(clock.wall() / 1000);
     this.#last = snapshot;
     this.dataBytes = dataBytes;
+    this.#peakBytes = taking.peakBytes;
     space.saved(snapshot, dataBytes);
     this.#isCorrupt = false;
     const { index, bytes } = snapshot;
@@ -345,7 +372,7 @@ export class Snapshotter {
     this.#unsavedMs = 0;
     this.#options.space.saved(snapshot, store.bytes);
     this.#last = snapshot;
-    this.dataBytes = store.bytes;
+    this.dataBytes = this.#peakBytes = store.bytes;
     this.#isCorrupt = false;
     const { index, bytes } = snapshot;
     logger.info({ index, bytes, keys: store.size }, 'snapshot restored');

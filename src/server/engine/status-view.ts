@@ -213,9 +213,15 @@ export class StatusView {
       memoryShortage: (member) => memberMemory.shortage(member),
       memory: {
         usedBytes: store.bytes,
-        limitBytes: Number.isFinite(memoryLimit) ? memoryLimit : 0,
+        // The limit of an undersized follower rejects no write.
+        limitBytes:
+          Number.isFinite(memoryLimit) &&
+          (status.role === 'leader' || memberMemory.shortage(status.id) === null)
+            ? memoryLimit
+            : 0,
         isSet: maxmemory > 0 && memoryLimit === maxmemory,
         smallest: memberMemory.smallest,
+        isUndersized: memberMemory.isLimitUndersized,
         evicts: mayEvict(store, store.meta) && !memberMemory.isLimitUndersized,
       },
     });

@@ -20,6 +20,6 @@ export function assertDataFits(
   const percent = Math.floor(share * 100);
   throw new TooMuchDataError(
     `${data} on this node's disk does not fit in its memory, which is full after ${percent} % of it. ` +
-      `Start the node with --memory ${memoryFor(heap) / MIB}mb or more`,
+      `Start the node with --memory ${memoryFor(heap) / MIB}mb or more. If the data has shrunk, run SAVE on it before you lower that again`,
   );
 }

@@ -77,6 +77,8 @@ export interface AlarmFacts {
     readonly isSet: boolean;
     /** The nodes with the least memory for data. */
     readonly smallest: readonly NodeId[];
+    /** Whether those nodes are too small for the data. */
+    readonly isUndersized?: boolean;
     /** Whether keys are evicted at the limit, so that no write is rejected. */
     readonly evicts: boolean;
   };
@@ -299,7 +301,7 @@ const RULES: readonly Rule[] = [
     message: ({ status: { backup } }) =>
       typeof backup?.problem === 'string' ? `scheduled backups fail: ${backup.problem}` : null,
     remedy:
-      'check that this node can reach, read and write the --backup-to location, and that it has free space; the node retries automatically',
+      'if the --backup-to location is full, enlarge it or lower --backup-keep; otherwise check that this node can reach, read and write it; the node retries automatically',
   },
   {
     name: 'backup-retention',
@@ -542,8 +544,9 @@ function diskRemedy({ disk: { freeBytes, neededBytes, outage } }: AlarmFacts): s
 /**
  * Returns the remedy for full memory. It names only the limit that applies: raising the other would not help.
  */
-function memoryRemedy({ memory: { isSet, smallest } }: AlarmFacts): string {
+function memoryRemedy({ memory: { isSet, smallest, isUndersized } }: AlarmFacts): string {
   const raise = isSet ? 'raise CONFIG SET maxmemory' : `give ${smallest.join(', ')} a larger --memory`;
+  if (isUndersized === true) return `${raise}, start any voter that is down, or shrink the data`;
   return `${raise}, or delete keys; only for a cache, run CONFIG SET maxmemory-policy allkeys-lru`;
 }
 

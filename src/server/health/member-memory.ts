@@ -28,6 +28,8 @@ export interface MemberMemoryOptions {
   readonly members: Pick<Members, 'all' | 'factsOf'>;
   readonly configuration: () => Configuration;
   readonly isConnected: (member: NodeId) => boolean;
+  /** Whether a member has applied the log up to the current configuration. */
+  readonly hasLoadedData: (member: NodeId) => boolean;
   /** See `CapacityFacts.decides`. */
   readonly decides: () => boolean;
   /** Returns the latest report of the leader, if that is another node. */
@@ -62,12 +64,18 @@ export class MemberMemory {
     return nodes.length > 0 ? nodes : voters.filter((id) => this.#capacityOf(id) === Infinity);
   }
 
+  isBelowOwn(capacity: number): boolean {
+    return isBelow(capacity, this.#capacityOf(this.#options.self));
+  }
+
   /** Returns the members that have too little memory for the data. */
   undersized(): NodeId[] {
-    const { members, configuration, decides } = this.#options;
-    // A new leader must not promote a smaller learner before it knows the size of the data.
+    const { members, configuration, decides, hasLoadedData } = this.#options;
+    // A new leader does not know the size of the data yet. A learner may also have to load deleted data.
     const isInDoubt = (id: NodeId): boolean =>
-      isBelow(this.#capacityOf(id), this.#plan.agreed) && !decides() && !isVoter(configuration(), id);
+      !isVoter(configuration(), id) &&
+      isBelow(this.#capacityOf(id), Math.max(this.#plan.agreed, this.#capacityOf(this.#options.self))) &&
+      !(decides() && hasLoadedData(id));
     return members.all.map(({ id }) => id).filter((id) => isInDoubt(id) || this.shortage(id) !== null);
   }
 
@@ -81,7 +89,7 @@ export class MemberMemory {
     const needed = Math.min(agreed, capacity + store.bytes - limit + reserveOf(capacity));
     return (
       `${id} has memory for ${Math.floor(Math.max(0, limit) / MIB)} MiB of data, and the cluster holds ` +
-      `${Math.ceil(store.bytes / MIB)} MiB; start it with --memory ${memoryFor(needed / ALIVE_MAX) / MIB}mb or more`
+      `${Math.ceil(store.bytes / MIB)} MiB; start it with --memory ${memoryFor(Math.floor(needed / ALIVE_MAX)) / MIB}mb or more`
     );
   }
 

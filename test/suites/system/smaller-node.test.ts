@@ -36,6 +36,7 @@ test('a smaller node shrinks a full cache only after maxmemory was lowered', asy
   expect(await write()).toBe('OK');
   await expectKept();
   for (const node of [large, small]) await until('the alarm', async () => ADVICE.test(await alarms(node)));
+  expect(await alarms(small)).not.toContain('memory-full');
 
   const added = await cluster.add('n4', ['--join', urlOf(large), ...SMALL]);
   await expect(cluster.launch(added)).rejects.toThrow(ADVICE);
@@ -62,4 +63,32 @@ test('a smaller node shrinks a full cache only after maxmemory was lowered', asy
   await redis.config('SET', 'maxmemory', '60mb');
   await until('the promotion', async () => (await promote()).ok);
   await until('the alarm to end', async () => !ADVICE.test(await alarms(large)));
+});
+
+test('after the data has shrunk, much smaller nodes restart and join without loading the deleted keys', {
+  timeout: 300_000,
+}, async () => {
+  const cluster = emptyCluster([...LONG_HEARTBEAT, '--fsync', 'never', '--cluster-enabled', 'no']);
+  for (const node of await cluster.addPeers(2)) node.entry = [...node.entry, '--memory', '512mb'];
+  await cluster.launchAll();
+  const [leader, follower] = [await cluster.leader(), await cluster.follower()];
+  const redis = ioredisOf(leader).on('error', () => {});
+  const keys = Array.from({ length: 4000 }, (_, at) => `key:${at}`);
+  for (let from = 0; from < keys.length; from += 20)
+    await Promise.all(keys.slice(from, from + 20).map((key) => redis.set(key, VALUE.repeat(5))));
+  await cluster.converged();
+  // The first SAVE may only wait for an earlier snapshot.
+  for (const node of [leader, follower, leader, follower])
+    await ioredisOf(node)
+      .on('error', () => {})
+      .save();
+  await redis.del(keys.slice(100));
+
+  await cluster.join('n3', leader, SMALL);
+  await cluster.converged();
+  follower.entry = SMALL;
+  await cluster.restart(follower, 'SIGTERM');
+  await cluster.converged();
+  cluster.checkNoExit();
+  expect(await retryTransient(() => ioredisOf(follower).dbsize())).toBe(100);
 });
