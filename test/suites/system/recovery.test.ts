@@ -38,6 +38,8 @@ test('a node that lost the end of its log recovers from the others, and then cou
   const redis = ioredisOf(leader, { retryStrategy: null });
   for (let count = 0; count < 20; count += 1) expect(await redis.set(`k${count}`, `${count}`)).toBe('OK');
   await cluster.converged();
+  // After a listing, a stopping node takes no snapshot, however slowly it has applied the entries.
+  expect((await cluster.request(corrupted, 'GET /v1/kv')).ok).toBe(true);
   expect(await cluster.kill(corrupted, 'SIGTERM')).toBe(0);
   expect((await check(corrupted)).code).toBe(0);
   flipBit(corrupted, '.log', inLastBatch);
