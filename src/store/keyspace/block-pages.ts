@@ -74,7 +74,8 @@ export class BlockPages {
   #release(page: Page): void {
     this.#blocks.delete(page);
     this.#unswept.delete(page);
-    // Frees the memory now, instead of after a second collection.
+    // Frees the memory now, instead of after a second collection. Reusing the page would save page faults,
+    // but V8 collects only after new allocations, so the garbage would grow with each sweep.
     (page.bytes.buffer as ArrayBuffer).transfer(0);
   }
 }

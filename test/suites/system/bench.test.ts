@@ -108,6 +108,11 @@ test('the benchmark of tables reports a row for each selected table', async () =
   expect(out).toMatch(/^\| sessions \| 10,000( \| [\d.]+){6} \|$/m);
 });
 
+test('the benchmark of streams reports a ratio for each command', async () => {
+  const printed = await run(process.execPath, argumentsOf('streams.ts --sizes 3000 --rounds 1'));
+  expect(printed.match(/^\| X[A-Z ]+ \| 3000( \| [\d.]+){2} \|$/gm)).toHaveLength(4);
+});
+
 test('--help lists the options of a benchmark', async () => {
   expect(await run(process.execPath, argumentsOf('commands/main.ts --help'))).toMatch(/^--sizes a,b/m);
 });

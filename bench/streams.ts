@@ -1,0 +1,100 @@
+/**
+ * `npm run bench -- streams` compares the CPU time of stream commands with that of other builds. Each build is
+ * one node that writes its log without syncing it. All get the same pipelines, in turns. The figures include
+ * all threads, because the garbage collector frees the entries. Needs Linux.
+ *
+ * ```
+ * --against a,b        other builds: built checkouts, or their CLI entry files
+ * --sizes a,b          the bytes of an entry
+ * --pipeline N         requests in a pipeline
+ * --rounds N           how often a backlog is added, read and trimmed, after a warm-up
+ * ```
+ */
+import { pipelineOf, Subject } from './commands/subject.ts';
+import { fail, optionsOf, programAt } from './options.ts';
+import { CLI } from './processes.ts';
+import { startKvorumSystem } from './systems.ts';
+import { watchUsage } from './usage.ts';
+
+/** Enough entries to be moved into compacted pages: see `store/types/block.ts`. */
+const BACKLOG = { entries: 40_000, bytes: 36_000_000 };
+const WARM_UP_ROUNDS = 2;
+const FLAGS = [
+  '--fsync',
+  'never',
+  '--snapshot-bytes',
+  '64gb',
+  '--snapshot-entries',
+  '10000000',
+  '--memory',
+  '2gb',
+];
+
+const options = optionsOf({
+  against: { type: 'string', default: CLI },
+  sizes: { type: 'string', default: '100,3000' },
+  pipeline: { type: 'string', default: '200' },
+  rounds: { type: 'string', default: '20' },
+});
+const [sizes, depth, rounds] = [
+  options.sizes.split(',').map(Number),
+  Number(options.pipeline),
+  Number(options.rounds),
+];
+if (![...sizes, depth, rounds].every((value) => Number.isInteger(value) && value > 0))
+  fail('--sizes, --pipeline and --rounds take positive whole numbers');
+const others = options.against.split(',');
+const nodes: { readonly subject: Subject; readonly pid: number | undefined }[] = [];
+const systems = [];
+for (const program of [CLI, ...others].map((path) => programAt(path))) {
+  const system = await startKvorumSystem(1, { program, flags: FLAGS });
+  const subject = new Subject(system.leader);
+  await subject.reconnect();
+  systems.push(system);
+  nodes.push({ subject, pid: system.leader.process.pid });
+}
+
+/** Returns each node's µs of CPU time per request. */
+async function measure(count: number, lineAt: (at: number) => string): Promise<number[]> {
+  const usages = nodes.map(({ pid }) => watchUsage(pid));
+  for (let from = 0, turn = 0; from < count; from += depth, turn++) {
+    const length = Math.min(depth, count - from);
+    const pipeline = pipelineOf(Array.from({ length }, (_, at) => lineAt(from + at).split(' ')));
+    for (const { subject } of turn % 2 === 0 ? nodes : nodes.toReversed()) {
+      const replies = await subject.send(pipeline);
+      if (replies.startsWith('-')) fail(replies);
+    }
+  }
+  return usages.map((usage) => usage(count).cpuUs);
+}
+
+async function round(size: number): Promise<Record<string, number[]>> {
+  const entries = 20 * Math.ceil(Math.min(BACKLOG.entries, BACKLOG.bytes / size) / 20);
+  const value = 'v'.repeat(size);
+  await measure(2, (at) => (at === 0 ? 'DEL queue' : 'XGROUP CREATE queue workers 0 MKSTREAM'));
+  return {
+    XADD: await measure(entries, () => `XADD queue * job ${value}`),
+    XREADGROUP: await measure(entries / 10, () => 'XREADGROUP GROUP workers one COUNT 10 STREAMS queue >'),
+    XTRIM: await measure(entries / 4, (at) => `XTRIM queue MAXLEN ${entries - 4 * (at + 1)}`),
+    'XADD MAXLEN': await measure(entries, () => `XADD capped MAXLEN ~ ${entries} * job ${value}`),
+  };
+}
+
+console.log(`| command | bytes | µs | ${others.map((path) => `÷ ${path}`).join(' | ')} |`);
+console.log(`|---|${'--:|'.repeat(2 + others.length)}`);
+for (const size of sizes) {
+  const totals = new Map<string, number[]>();
+  for (let left = WARM_UP_ROUNDS; left > 0; left--) await round(size);
+  for (let left = rounds; left > 0; left--)
+    for (const [name, times] of Object.entries(await round(size)))
+      totals.set(
+        name,
+        times.map((us, at) => us + (totals.get(name)?.[at] ?? 0)),
+      );
+  for (const [name, [own = 0, ...theirs]] of totals)
+    console.log(
+      `| ${[name, size, (own / rounds).toFixed(1), ...theirs.map((us) => (own / us).toFixed(2))].join(' | ')} |`,
+    );
+}
+for (const { subject } of nodes) subject.close();
+for (const system of systems) await system.stop();
