@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- streams` compares the CPU time of stream commands with that of other builds. Each build is
- * one node that writes its log without syncing it. All get the same pipelines, in turns. The figures include
- * all threads, because the garbage collector frees the entries. Needs Linux.
+ * `npm run bench -- streams` compares the CPU time of stream commands with that of other builds. Each build
+ * is one node that writes its log without syncing it. All get the same pipelines, in turns. The figures
+ * include all threads, because the garbage collector frees the entries. Needs Linux.
  *
  * ```
  * --against a,b        other builds: built checkouts, or their CLI entry files

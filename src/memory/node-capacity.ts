@@ -131,7 +131,7 @@ export class NodeCapacity extends HeapCapacity {
     this.#countedPeak = Math.max(this.#countedPeak, counted);
     this.#collectDeleted(counted);
     if (counted < this.current.bytes || !this.current.needsCollection) return;
-    if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedPeak / 2 - MIB)) return void this.#collect();
+    if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedPeak / 2 - MIB)) return this.#collect();
     // Most of the data was deleted, for example by FLUSHALL. Its garbage must not cause the next write to
     // be rejected.
     this.#countedPeak = counted;
@@ -168,14 +168,13 @@ export class NodeCapacity extends HeapCapacity {
   }
 
   /**
-   * Starts a collection, or returns false if one was started recently. Garbage may be filling the heap, and
+   * Starts a collection, unless one was started recently. Garbage may be filling the heap, and
    * V8 does not collect while writes are rejected.
    */
-  #collect(): boolean {
+  #collect(): void {
     const now = performance.now();
-    if (now - this.#collectionRequestedAt < COLLECT_EVERY_MS) return false;
+    if (now - this.#collectionRequestedAt < COLLECT_EVERY_MS) return;
     this.#collectionRequestedAt = now;
     collectSoon();
-    return true;
   }
 }

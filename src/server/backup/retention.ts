@@ -70,6 +70,10 @@ export class Retention {
   #removedAt = -Infinity;
   /** See `ArchiveFacts.othersTime`. */
   #othersTime = 0;
+  /** The index of the last backup whose expired log was truncated. */
+  #truncatedAfter = -1;
+  /** The number of backups that the last round left in a full location. */
+  #backupsWhenFull = 0;
   #removal: Promise<void> = Promise.resolve();
   #problem = '';
 
@@ -105,6 +109,9 @@ export class Retention {
     const { config, archive, isOwn, logger } = this.#options;
     return this.#inTurn(async () => {
       const catalogue = await archive.catalogue();
+      // Another node may have pruned a shared location.
+      this.hasFreedSpace ||= catalogue.backups.length < this.#backupsWhenFull;
+      this.#backupsWhenFull = fullAt === null ? 0 : catalogue.backups.length;
       const unexpired = catalogue.backups.filter(
         ({ time }) => time + this.#lifetimeMs > (fullAt ?? 0),
       ).length;
@@ -115,13 +122,15 @@ export class Retention {
       await archive.prune(catalogue, keep + corrupt);
       if (fullAt === null || catalogue.outdated(keep + corrupt).length === 0) return;
       this.hasFreedSpace = true;
+      this.#backupsWhenFull = Math.min(this.#backupsWhenFull, keep + corrupt);
       logger.warn(`${archive.path}: is full; removed all but the newest ${keep + corrupt} of the backups`);
     });
   }
 
   /**
    * For a full directory on another file system, once its newest backup has expired: truncates the log after
-   * that backup, if this makes room for a new one. Never rejects.
+   * that backup, if this makes room for a new one even without compression. It does so only once, because
+   * snapshots of the storage may keep the space. Never rejects.
    */
   truncateExpiredLog(now: number): Promise<void> {
     const { archive, disk } = this.#options;
@@ -129,14 +138,16 @@ export class Retention {
       if (disk === null || (await disk.room()) !== null) return;
       const newest = (await archive.catalogue()).backups.at(-1);
       if (newest === undefined || newest.time + this.#lifetimeMs > now) return;
-      const expected = (this.#compressionRatio ?? 0) * Math.max(disk.snapshotBytes, disk.marginBytes);
-      const bytes = RETRY_GROWTH * Math.max(expected, await allocatedBytes(archive.pathOf(newest)));
+      if (newest.last === this.#truncatedAfter) return;
+      const bytes = RETRY_GROWTH * Math.max(disk.snapshotBytes, await allocatedBytes(archive.pathOf(newest)));
       const removedAt = this.#removedAt;
       await this.#removeFor({ bytes, mayTruncateLog: true }, async () => {
         const spareBytes = await disk.freeBytesOfLocation();
         return spareBytes === null ? null : { spareBytes, reserveBytes: 0, negligibleBytes: 0 };
       });
-      this.hasFreedSpace ||= this.#removedAt !== removedAt;
+      if (this.#removedAt === removedAt) return;
+      this.hasFreedSpace = true;
+      this.#truncatedAfter = newest.last;
     });
   }
 

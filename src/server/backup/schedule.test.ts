@@ -584,6 +584,7 @@ function withSmallLocation(files: number, keep: number) {
   const [one, location] = [node(), { files }];
   const free = () => location.files - one.archived().length;
   one.config.backupKeep = keep;
+  one.disk.snapshotBytes = 100;
   one.disk.freeBytesOfLocation = async () => free() * (await allocatedBytes(join(one.folder, 'writer.json')));
   const write = one.target.write.bind(one.target);
   vi.spyOn(one.target, 'write').mockImplementation(async (name, content) => {
@@ -604,10 +605,25 @@ test('a location that is full of the log after its only backup recovers when tha
   expect([schedule.status.problem, await at(null)]).toEqual([null, '240']);
 });
 
-test('a full location keeps that log if a new backup would not fit without it', async () => {
-  const { live, at, location } = withSmallLocation(5, 1);
-  await live(10, 20, 30, 40, 50);
-  location.files = 1;
-  await live(110, 120, 130, 140);
+test('a full location loses no more of that log if the removal has freed nothing', async () => {
+  const { live, at, disk, location } = withSmallLocation(8, 1);
+  await live(10, 20, 30, 40, 50, 60, 70, 80);
+  [location.files, disk.freeBytesOfLocation] = [0, async () => 0];
+  await live(110, 120, 130, 140, 150, 160);
+  expect(await at(null)).toBe('60');
+});
+
+test('a due backup gets the space that another node has freed in a full location', async () => {
+  const { live, files } = withSmallLocation(4, 5);
+  await live(10, 110, 120, 210, 220);
+  for (const kind of ['.backup', '.log']) rmSync(files(kind).sort()[0]!);
+  await live(230);
+  expect(files('.backup')).toHaveLength(2);
+});
+
+test('a full location keeps its log if an uncompressed backup would not fit', async () => {
+  const { live, at, disk } = withSmallLocation(5, 1);
+  disk.snapshotBytes = 2 ** 20;
+  await live(10, 20, 30, 40, 50, 110, 120, 130, 140);
   expect(await at(null)).toBe('50');
 });
