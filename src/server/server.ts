@@ -99,6 +99,7 @@ import { Sentinel } from './sentinel/sentinel.ts';
 import { addShardRoutes } from './http/shard-routes.ts';
 import { RpcTransport } from './shards/send.ts';
 import { Shards } from './shards/shards.ts';
+import { preloadValidation } from './validation.ts';
 import { transactionStatusOf } from './shards/admin/transaction-status.ts';
 import { catalogue } from './commands/table.ts';
 import { Users } from './access/users.ts';
@@ -324,6 +325,7 @@ class Server {
       openTransactions: () => this.#shards?.transactions.open().prepares ?? [],
       shardDifferences: () => this.#shards?.settingDifferences() ?? [],
     });
+    if (!driver.onlyVoter) preloadValidation();
     meter.onProgress = driver.whileBusy;
     meter.onStepLimit = driver.activity.stopped;
     this.#users.attach(driver);

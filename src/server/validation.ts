@@ -1,6 +1,6 @@
 /**
  * Validation of HTTP requests against the schemas of their routes. Ajv is loaded, and each schema compiled,
- * at the first request that needs it, to keep both out of the start of a node.
+ * at the first request that needs it, to keep both out of the start of a single node.
  *
  * Schemas must name headers in lower case: fastify converts the names only for its default compiler.
  */
@@ -24,6 +24,11 @@ let compile: ReturnType<typeof loadCompiler> | undefined;
 function loadCompiler(): ReturnType<AjvCompiler.BuildCompilerFromPool> {
   const ajvCompiler = createRequire(import.meta.url)('@fastify/ajv-compiler') as typeof AjvCompiler;
   return ajvCompiler()({}, { customOptions: AJV_OPTIONS });
+}
+
+/** Loading Ajv blocks the event loop for a hundred files, which can cost a busy leader its leadership. */
+export function preloadValidation(): void {
+  compile ??= loadCompiler();
 }
 
 const compileLazily: FastifySchemaCompiler<object> = (route) => {

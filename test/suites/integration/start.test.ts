@@ -20,3 +20,12 @@ test('a single node loads Ajv at its first validated request, and neither undici
   expect((await fetch(`${urlOf(node)}/v1/kv?limit=1`)).status).toBe(200);
   await expect.poll(loaded).toEqual(['/serve-', 'ajv-compiler']);
 });
+
+test('a node with peers loads Ajv when it restarts, so that no request pauses a leader for it', async () => {
+  const cluster = emptyCluster();
+  const [node] = await cluster.addPeers(2);
+  await cluster.launchAll();
+  node!.nodeArgs = ['--import', TRACE];
+  await cluster.restart(node!);
+  await expect.poll(() => cluster.logOf(node!).includes('ajv-compiler')).toBe(true);
+});
