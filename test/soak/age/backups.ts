@@ -65,7 +65,9 @@ async function dataOf(node: Address, password?: string): Promise<Map<string, Val
     const keys = (await send([['KEYS', '*']]))[0] as string[];
     const dumps = await send(keys.map((key) => ['DUMP', key]));
     const times = await send(keys.map((key) => ['PEXPIRETIME', key]));
-    return new Map(keys.map((key, at) => [key, { dump: dumps[at], expiresAt: Number(times[at]) }]));
+    const values = keys.map((key, at) => [key, { dump: dumps[at], expiresAt: Number(times[at]) }] as const);
+    // KEYS also lists keys that have expired, until the log removes them.
+    return new Map(values.filter(([, { expiresAt }]) => expiresAt !== -2));
   } finally {
     client.close();
   }
