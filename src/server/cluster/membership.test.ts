@@ -49,6 +49,7 @@ class FakeDriver {
   down: readonly string[] = [];
   readonly store = { format: 5, bytes: 0 };
   readonly memberMemory = {
+    isBelowOwn: () => false,
     shortage: (id: string, capacity = Infinity) =>
       capacity < this.store.bytes ? `${id} needs more memory` : null,
   };
