@@ -47,6 +47,8 @@ export interface WriterStatus extends Mark {
   readonly completeUntil?: number;
   /** The time of the newest backup that was removed for space. Missing before release 0.9.0. */
   readonly removedBackupTime?: number;
+  /** The timestamp up to which all other shards have archived their logs. Missing before release 0.9.0. */
+  readonly othersTime?: number;
   /** Which shard this archive holds. Set only in a cluster of several shards. */
   readonly shard?: ShardPart | undefined;
 }
@@ -173,8 +175,8 @@ export class Archive {
       json = Buffer.concat([json, piece]);
       if (json.length > NOTE_BYTES_MAX) return null;
     }
-    const { node, writtenAt, everyMs, backupTime, last, time, completeUntil, removedBackupTime, shard } =
-      fieldsOf(json);
+    const { node, writtenAt, everyMs, backupTime, last, time, ...optional } = fieldsOf(json);
+    const { completeUntil, removedBackupTime, othersTime, shard } = optional;
     const part = partIn(shard);
     if (typeof node !== 'string' || !isCount(writtenAt) || !isCount(everyMs)) return null;
     if (!isCount(backupTime) || !isCount(last) || !isCount(time)) return null;
@@ -187,6 +189,7 @@ export class Archive {
       time,
       ...(isCount(completeUntil) && { completeUntil }),
       ...(isCount(removedBackupTime) && { removedBackupTime }),
+      ...(isCount(othersTime) && { othersTime }),
       ...(part && { shard: part }),
     };
   }

@@ -53,6 +53,8 @@ export class Retention {
   isBackupDue = false;
   /** The time of the newest backup that was removed for space; 0 for none. */
   removedBackupTime = 0;
+  /** See `ArchiveFacts.othersTime`. It is 0 while unknown. */
+  othersTime = 0;
   /**
    * Set when files were removed from a full location. A backup that is due gets their space before the log.
    */
@@ -68,8 +70,6 @@ export class Retention {
   #reservedBytes = 0;
   /** When files were last removed for space, on the monotonic clock. */
   #removedAt = -Infinity;
-  /** See `ArchiveFacts.othersTime`. */
-  #othersTime = 0;
   /** The index of the last backup whose expired log was truncated. */
   #truncatedAfter = -1;
   /** The number of backups that the last round left in a full location. */
@@ -94,10 +94,11 @@ export class Retention {
 
   /** Call before each round. Never rejects. */
   async maintain(): Promise<void> {
-    const { disk, otherArchiveTimes } = this.#options;
+    const { archive, disk, otherArchiveTimes } = this.#options;
     await disk?.detect();
     if (disk === null || (await disk.room()) === null) return;
-    this.#othersTime = Math.min(...(await otherArchiveTimes()).map((time) => time ?? this.#othersTime));
+    this.othersTime ||= (await archive.readWriterStatus().catch(() => null))?.othersTime ?? 0;
+    this.othersTime = Math.min(...(await otherArchiveTimes()).map((time) => time ?? this.othersTime));
     await this.makeRoom({ bytes: 0, mayTruncateLog: false });
   }
 
@@ -181,7 +182,7 @@ export class Retention {
     const allowed = { ...demand, mayTruncateLog: demand.mayTruncateLog && isWriter };
     const planFor = async (backups: readonly ArchiveFile[]) =>
       planRemoval(
-        { backups, logs: catalogue.logs, othersTime: this.#othersTime },
+        { backups, logs: catalogue.logs, othersTime: this.othersTime || (note?.othersTime ?? 0) },
         bytesOf,
         (await room()) ?? before,
         allowed,

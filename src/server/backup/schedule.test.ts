@@ -528,6 +528,19 @@ test('the backup that restores the same time as the other shards stays, also whi
   expect([files('.backup').length, await at(200)]).toEqual([2, '110']);
 });
 
+test('a node that restarts while another shard is down keeps their common backup', async () => {
+  const before = await withThreeBackups();
+  before.disk.files = 100;
+  before.clocks.ofOtherArchives = [50_000];
+  await before.live(250);
+  const { disk, clocks, write, live, at } = node(before.root);
+  for (const second of [10, 110, 210, 220, 230, 240, 250]) write(second);
+  disk.room = async () => ({ spareBytes: 1000, reserveBytes: Infinity, negligibleBytes: 0 });
+  clocks.ofOtherArchives = [null];
+  await live(260, 270);
+  expect(await at(50)).toBe('10');
+});
+
 test('a file system that frees space late does not lose a backup at each check', async () => {
   const { disk, files, schedule } = await withThreeBackups();
   disk.releaseMs = 60_000;

@@ -458,6 +458,7 @@ export class BackupSchedule {
       ...this.#reached,
       completeUntil: this.#completeness.until,
       removedBackupTime: this.retention.removedBackupTime,
+      othersTime: this.retention.othersTime,
       shard: this.#options.shard?.(),
     });
     this.#noteWrittenAt = performance.now();
