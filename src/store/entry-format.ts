@@ -131,6 +131,11 @@ export const FORMAT_OF = {
    * An eviction under a `volatile` policy spares the keys that have lost their TTL since they were chosen.
    */
   volatileEvictions: 11,
+
+  /** The removal of one key does not fail a WATCH of another. */
+  removalHistory: 12,
+  /** A script may use the whole memory budget of its request. */
+  largeScripts: 12,
 } as const;
 
 /** Newest format that this release reads. */

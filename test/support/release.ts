@@ -39,6 +39,7 @@ export const RELEASES: readonly Release[] = [
   { version: '0.5.0', commit: 'f3ea7845048f722e48ed22a35dd6fbdd259e0dde', format: 8 },
   { version: '0.6.0', commit: 'facae87d6a03f4f34b1db462670fd886ae095a56', format: 9 },
   { version: '0.7.0', commit: 'c77c199a07f067d5ada1a9d603d39addc0d93618', format: 10 },
+  { version: '0.8.0', commit: 'a4e30ba2c431c22ffbbe1b53b102065dc074fe46', format: 11 },
 ];
 export const LATEST: string = RELEASES.at(-1)!.version;
 
