@@ -294,6 +294,17 @@ describe('INFO', () => {
     expect(await ask('ROLE')).toEqual(['master', 8, []]);
   });
 
+  test('counts a follower that calls itself a master, but does not list it as a replica', async () => {
+    engine.otherIsProxy = true;
+    const found = await fields('INFO', 'replication');
+    expect(found).not.toHaveProperty('slave0');
+    expect(found).toMatchObject({
+      connected_slaves: '1',
+      proxy0: 'ip=127.0.0.1,port=7002,state=online,offset=8,lag=0',
+    });
+    expect(await ask('ROLE')).toEqual(['master', 8, []]);
+  });
+
   test('returns only the requested sections', async () => {
     redis.request('INFO keyspace', 'INFO nope', 'INFO cluster KEYSPACE');
     expect(await redis.bulk()).toBe('# Keyspace\r\n');

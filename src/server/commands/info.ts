@@ -325,21 +325,28 @@ function replication({ engine, isPrimary }: PortContext, status: NodeStatus): Fi
     ];
   }
   const others = status.members.filter((member) => !member.self && member.connected);
+  // Some clients connect to each listed replica, and fail if it claims to be a primary.
+  const { replicas = [], proxies = [] } = Object.groupBy(others, ({ id }) =>
+    engine.isAlwaysPrimary(id) ? 'proxies' : 'replicas',
+  );
   return [
     ['role', 'master'],
+    // Includes the proxies, because clients pass this number to WAIT, and monitors alert when it falls.
     ['connected_slaves', others.length],
-    ...others.map(({ id, client, match, lagMs }, at) => {
-      const behind = status.alarms.some(({ name, member }) => name === 'member-behind' && member === id);
-      const address = `ip=${client?.host ?? ''},port=${client?.port ?? 0}`;
-      // In Redis's terms, a replica is "online" once it has the data that it needs to follow.
-      const state = behind ? 'send_bulk' : 'online';
-      return [
-        `slave${at}`,
-        `${address},state=${state},offset=${match ?? 0},lag=${seconds(lagMs ?? 0)}`,
-      ] as const;
-    }),
+    ...followerFields('slave', replicas, status),
+    ...followerFields('proxy', proxies, status),
     ...common,
   ];
+}
+
+function followerFields(prefix: string, followers: NodeStatus['members'], { alarms }: NodeStatus): Fields {
+  return followers.map(({ id, client, match, lagMs }, at) => {
+    const behind = alarms.some(({ name, member }) => name === 'member-behind' && member === id);
+    const address = `ip=${client?.host ?? ''},port=${client?.port ?? 0}`;
+    // In Redis's terms, a replica is "online" once it has the data that it needs to follow.
+    const state = behind ? 'send_bulk' : 'online';
+    return [`${prefix}${at}`, `${address},state=${state},offset=${match ?? 0},lag=${seconds(lagMs ?? 0)}`];
+  });
 }
 
 function seconds(ms: number): number {

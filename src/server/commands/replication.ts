@@ -10,7 +10,7 @@ import { localCommands } from './container.ts';
 import { writeValue } from './reply-value.ts';
 
 export const PROXY_IS_PRIMARY =
-  'A [proxy](../guides/clients.md#proxy-mode---proxy) reports itself as a master.';
+  'A [proxy](../guides/clients.md#proxy-mode---proxy) reports itself as a master, and is not listed as a replica.';
 
 /** Returns the kind of server that INFO and HELLO report. */
 export function modeOf({ proxy }: PortContext): 'standalone' | 'cluster' {
@@ -119,7 +119,8 @@ function role(connection: ClientConnection, _args: readonly string[], reply: Rep
   const status = engine.replication();
   if (engine.leading) {
     const others = status.members.filter(
-      ({ self, client, connected }) => !self && client !== null && connected,
+      ({ id, self, client, connected }) =>
+        !self && client !== null && connected && !engine.isAlwaysPrimary(id),
     );
     const followers = others.map(({ client, match }) => [
       client?.host ?? '',

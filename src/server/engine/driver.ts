@@ -41,6 +41,7 @@ import { LeadershipLog } from '../health/leadership-log.ts';
 import { MemberMemory } from '../health/member-memory.ts';
 import { Members } from '../health/members.ts';
 import { PreferredLeader } from '../health/preferred-leader.ts';
+import { reportsAlwaysPrimary } from '../health/shared-settings.ts';
 import { ClusterVersion } from '../health/upgrade.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
 import { Healing, type MemberReports } from '../rescue/healing.ts';
@@ -675,6 +676,10 @@ export class Driver implements Engine {
 
   replication(): Replication {
     return this.view.replication();
+  }
+
+  isAlwaysPrimary(member: string): boolean {
+    return this.view.memberSettings().some((node) => node.id === member && reportsAlwaysPrimary(node));
   }
 
   #logAlarms(): void {

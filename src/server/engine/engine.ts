@@ -85,6 +85,8 @@ export interface Engine {
   status(): NodeStatus;
   /** A part of the status that is far cheaper than all of it. */
   replication(): Replication;
+  /** Whether another member calls itself a primary even while it is a follower. */
+  isAlwaysPrimary(member: string): boolean;
   /**
    * Bytes that keys and values may use before writes are rejected or keys evicted: `maxmemory`, or the
    * capacity of the smallest node.

@@ -49,6 +49,7 @@ export class FakeEngine implements Engine {
   state: NodeStatus['state'] = 'member';
   /** Whether this node sees the other node as up, and whether it knows that node's client address. */
   otherUp = true;
+  otherIsProxy = false;
   otherKnown = true;
   leading = true;
   onlyVoter = false;
@@ -224,6 +225,10 @@ export class FakeEngine implements Engine {
 
   replication(): Replication {
     return this.status();
+  }
+
+  isAlwaysPrimary(): boolean {
+    return this.otherIsProxy;
   }
 
   status(): NodeStatus {
