@@ -3,6 +3,7 @@
  * nodes, and isolation between runs.
  */
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { allowanceFor } from '../budget.ts';
 import { FORMAT_MAX, FORMAT_OF, FORMAT_OF_ALL } from '../entry-format.ts';
 import { cachedScriptCount } from '../scripts/cache.ts';
 import type { StateMachine } from '../state-machine.ts';
@@ -329,8 +330,11 @@ describe('a script is stopped', () => {
     ['arguments', `${longText}return redis.call("echo", unpack(t))`],
     ['code', `${longText}return load(function() return s end)`],
   ])('by the memory limit: %s', (_what, script) => {
+    const older = new Harness(FORMAT_OF.largeScripts - 1);
+    expect(error(evaluate(older, script))).toMatch(/was stopped: it needs more than 64 MB of memory/);
     const harness = new Harness();
-    expect(error(evaluate(harness, script))).toMatch(/was stopped: it needs more than 64 MB of memory/);
+    harness.allowance = allowanceFor(0, 0, 100 * 2 ** 20);
+    expect(error(evaluate(harness, script))).toMatch(/(?:needs more than|is too long).*not applied/);
     expect(evaluate(harness, 'return 1')).toBe(1);
   });
 

@@ -40,7 +40,7 @@
  * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
  * | 11 | kind 12; `full` and `exhausted`; flag 4 of kind 4 |
- * | 12 | watches of missing keys are exact; scripts get more memory and steps |
+ * | 12 | watches of missing keys are exact; scripts get more memory |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.

@@ -182,6 +182,7 @@ export class ScriptCalls implements ScriptHost {
   protocol: 2 | 3 = 2;
   readonly countsAll: boolean;
   readonly isGuarded: boolean;
+  readonly usesWholeBudget: boolean;
   readonly hasServer: boolean;
   readonly followsRedis8: boolean;
   readonly stepLimit: number;
@@ -214,6 +215,7 @@ export class ScriptCalls implements ScriptHost {
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_OF.scriptLimits;
     this.isGuarded = context.format >= FORMAT_OF.luaGuards;
+    this.usesWholeBudget = context.format >= FORMAT_OF.largeScripts;
     this.hasServer = hasNewOptions(context);
     this.followsRedis8 = followsRedis8(context);
     this.#paysForWork = context.format >= FORMAT_OF.stepLimit;

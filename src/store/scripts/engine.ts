@@ -17,10 +17,11 @@ import type { RegisteredFunction, ScriptHost } from './host.ts';
 import { CONSTANTS_BYTES } from './lua-layout.ts';
 import {
   ALL_RESULTS,
+  HELD_BYTES_MAX,
   type Image,
+  INPUT_BYTES_MAX,
   type Lua,
   PROTECTED_CALLS_MAX,
-  SCRIPT_MEMORY_MAX,
   ScriptStopped,
   type State,
   type StopReason,
@@ -167,7 +168,7 @@ class ScriptEngine {
       if (error instanceof RequestStopped) host.stop = error;
       else if (reason === null) throw error;
       else {
-        const text = `ERR script: ${name} ${why(reason, host.stepLimit)}`;
+        const text = `ERR script: ${name} ${why(reason, host.stepLimit, lua.memoryMax)}`;
         host.stop = new RequestStopped(reason === 'steps' ? reason : 'script', 0, text);
       }
       reply.clear();
@@ -226,7 +227,7 @@ class ScriptEngine {
     } catch (error) {
       const reason = error instanceof RequestStopped ? null : this.#handleStop(lua, error);
       if (reason === null) throw error;
-      const text = `the code ${why(reason, OLD_STEP_LIMIT)}`;
+      const text = `the code ${why(reason, OLD_STEP_LIMIT, lua.memoryMax)}`;
       code = {
         kind: 'failed',
         error:
@@ -312,12 +313,14 @@ function pushArray(lua: Lua, state: State, texts: readonly string[]): void {
   }
 }
 
-function why(reason: StopReason | 'crash', stepLimit: number): string {
+function why(reason: StopReason | 'crash', stepLimit: number, memoryMax: number): string {
   switch (reason) {
     case 'steps':
       return `was stopped after ${stepLimit} steps, the most that one call may take`;
     case 'memory':
-      return `was stopped: it needs more than ${SCRIPT_MEMORY_MAX / MEGABYTE} MB of memory`;
+      return `was stopped: it needs more than ${memoryMax / MEGABYTE} MB of memory`;
+    case 'length':
+      return `was stopped: a string is too long; library functions take ${INPUT_BYTES_MAX / MEGABYTE} MB and build ${HELD_BYTES_MAX / MEGABYTE} MB, and a command takes ${HELD_BYTES_MAX / MEGABYTE} MB`;
     case 'depth':
       return `was stopped: it nests more than ${PROTECTED_CALLS_MAX} calls of pcall or of coroutines`;
     case 'crash':

@@ -59,8 +59,9 @@ test('load reads a whole chunk before it parses it, so its reader cannot collect
 });
 
 test('the memory limit stops a script before a delimiter is long enough to overflow in the lexer', () => {
-  expect(2 * (2 + SCRIPT_MEMORY_MAX)).toBeLessThan(2 ** 31);
-  expect(String(evaluate(`loadstring('[' .. string.rep('=', 2^30) .. '[')`))).toContain('64 MB of memory');
+  // The delimiter is in the source and in the lexer's buffer.
+  expect(2 * (2 + SCRIPT_MEMORY_MAX / 2)).toBeLessThan(2 ** 31);
+  expect(String(evaluate(`loadstring('[' .. string.rep('=', 2^30) .. '[')`))).toContain('was stopped');
 });
 
 describe('a trap', () => {

@@ -35,6 +35,8 @@ export interface ScriptHost {
   readonly followsRedis8: boolean;
   /** Whether the checks of `guards.ts` apply. False before log format 11. */
   readonly isGuarded: boolean;
+  /** Whether the interpreter may grow beyond its base memory. False before log format 12. */
+  readonly usesWholeBudget: boolean;
   /** The protocol in which the script sees replies. */
   protocol: 2 | 3;
   readonly random: RedisRandom;

@@ -1,4 +1,5 @@
 /** Converts the result of a script to the reply for its client. */
+import { MAX_STRING_BYTES } from '../base/bytes.ts';
 import { cString } from '../base/c-string.ts';
 import { TYPE, type Lua, type State } from './lua.ts';
 import { toInt64 } from './numbers.ts';
@@ -108,9 +109,9 @@ class ResultWriter {
     else {
       switch (api.lua_type(state, -1)) {
         case TYPE.string: {
-          const text = this.#lua.string(state, -1, 0);
+          const text = this.#lua.string(state, -1, 0, MAX_STRING_BYTES);
           this.#lua.charge(text.length >> 2);
-          this.#lua.hold(reply.bytes + text.length);
+          this.#lua.holdReply(reply.bytes + text.length);
           reply.bulk(text);
           break;
         }
@@ -195,7 +196,7 @@ class ResultWriter {
 
   /** Returns the text if adding it keeps the reply within the memory limit. Otherwise stops the script. */
   #withinLimit(text: string): string {
-    if (this.#lua.countsAll) this.#lua.hold(this.#reply.bytes + text.length);
+    if (this.#lua.countsAll) this.#lua.holdReply(this.#reply.bytes + text.length);
     return text;
   }
 

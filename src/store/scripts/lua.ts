@@ -62,14 +62,20 @@ export const INDEX = { registry: -10000, globals: -10002, firstUpvalue: -10003 }
 /** `LUA_MULTRET`: the result count that requests all results. */
 export const ALL_RESULTS = -1;
 
-/** Maximum memory of one script. */
-export const SCRIPT_MEMORY_MAX: number = 64 * 1024 * 1024;
+const MIB: number = 2 ** 20;
+/** The size of a new interpreter. */
+const INITIAL_BYTES: number = 16 * MIB;
+/** The limit of Lua's heap while code is compiled or loaded, and in entries before log format 12. */
+export const BASE_MEMORY_BYTES: number = 64 * MIB;
+/** The limit of Lua's heap, whatever the budget. Addresses must be positive 32-bit integers. */
+export const SCRIPT_MEMORY_MAX: number = 2000 * MIB;
+/** The memory grows by this fraction more than is needed, because V8 may collect garbage at each growth. */
+const SPARE_SHARE = 1 / 16;
 
-/**
- * Maximum memory that a script may hold outside the interpreter: arguments, strings under construction and
- * its reply.
- */
-const HELD_BYTES_MAX: number = 2 * SCRIPT_MEMORY_MAX;
+/** The longest input of a library function. Even if all its bytes are escaped, it fits into a V8 string. */
+export const INPUT_BYTES_MAX: number = 64 * MIB;
+/** The limit for the arguments of a command, and for a string that a library function builds. */
+export const HELD_BYTES_MAX: number = 128 * MIB;
 
 /**
  * Maximum nesting depth of `pcall` and coroutines. Each level takes about 3.5 KB of V8's 984 KB stack.
@@ -77,7 +83,7 @@ const HELD_BYTES_MAX: number = 2 * SCRIPT_MEMORY_MAX;
  */
 export const PROTECTED_CALLS_MAX = 80;
 
-export type StopReason = 'steps' | 'memory' | 'depth';
+export type StopReason = 'steps' | 'memory' | 'length' | 'depth';
 
 /** Thrown through the interpreter when a script exceeds a limit. */
 export class ScriptStopped extends Error {
@@ -230,6 +236,8 @@ export class Lua {
    */
   #dirtyEnd = 0;
   #grown = false;
+  /** The growth that the request has been charged for. */
+  #chargedBytes = 0;
   /** The value of the global `guarded`, which is slow to access. */
   #isGuarded = false;
   /** Depth of protected calls. */
@@ -268,6 +276,14 @@ export class Lua {
   countsAll = false;
   /** Called before the memory grows while code is compiled or a library is loaded. May throw. */
   onGrowth: ((bytes: number) => void) | null = null;
+
+  get #usesWholeBudget(): boolean {
+    return this.host?.usesWholeBudget === true;
+  }
+
+  get memoryMax(): number {
+    return this.#usesWholeBudget ? SCRIPT_MEMORY_MAX : BASE_MEMORY_BYTES;
+  }
 
   /** Remaining steps. */
   get fuel(): number {
@@ -318,8 +334,14 @@ export class Lua {
    * total size so far.
    */
   hold(bytes: number): void {
-    if (bytes > HELD_BYTES_MAX) throw new ScriptStopped('memory');
+    if (bytes > HELD_BYTES_MAX) throw new ScriptStopped(this.#usesWholeBudget ? 'length' : 'memory');
     this.require(bytes);
+  }
+
+  /** Like `hold`, for the script's reply. */
+  holdReply(bytes: number): void {
+    if (this.#usesWholeBudget) this.require(bytes);
+    else this.hold(bytes);
   }
 
   /** Like `hold`, for `pieces` strings with a total size of `bytes` that will be concatenated into a copy. */
@@ -373,15 +395,20 @@ export class Lua {
    * cost per byte, including the caller's immediate use of the string. Pass 0 if the caller charges for that
    * itself.
    */
-  string(state: State, index: number, byteSteps: number = BYTE_STEPS): string {
+  string(
+    state: State,
+    index: number,
+    byteSteps: number = BYTE_STEPS,
+    lengthMax: number = INPUT_BYTES_MAX,
+  ): string {
     const at = this.api.lua_tolstring(state, index, this.#scratch);
-    return at === 0 ? '' : this.#text(at, this.#words[this.#scratch >> 2] ?? 0, byteSteps);
+    return at === 0 ? '' : this.#text(at, this.#words[this.#scratch >> 2] ?? 0, byteSteps, lengthMax);
   }
 
   /** As `string`, for an argument that must be a string. */
   checkString(state: State, arg: number): string {
     const at = this.api.luaL_checklstring(state, arg, this.#scratch);
-    return this.#text(at, this.#words[this.#scratch >> 2] ?? 0, BYTE_STEPS);
+    return this.#text(at, this.#words[this.#scratch >> 2] ?? 0, BYTE_STEPS, INPUT_BYTES_MAX);
   }
 
   /** Length and first byte of the string at the index. The first byte of an empty string is -1. */
@@ -529,8 +556,9 @@ export class Lua {
     this.api.lua_call(state, 0, 1);
   }
 
-  #text(at: number, length: number, byteSteps: number): string {
+  #text(at: number, length: number, byteSteps: number, lengthMax: number): string {
     if (length > SHORT_TEXT) {
+      if (length > lengthMax && this.#usesWholeBudget) throw new ScriptStopped('length');
       this.surcharge(length * byteSteps);
       this.require(length);
       if (at < 0 || at + length > this.#bytes.length) outOfBounds();
@@ -642,12 +670,23 @@ export class Lua {
     return found;
   }
 
+  /**
+   * Within the base memory, only the missing part of each allocation is charged, so such scripts run on a
+   * nearly full node. Beyond it, all growth is due. The sizes must not depend on the budget, because a script
+   * can observe them, and may be replayed without one.
+   */
   #resize(bytes: number): number {
-    if (bytes > this.#heapStart + SCRIPT_MEMORY_MAX) throw new ScriptStopped('memory');
-    const growth = Math.max(0, bytes - this.#bytes.length);
+    const end = this.#heapStart + this.memoryMax;
+    if (bytes > end) throw new ScriptStopped('memory');
+    const size = this.#usesWholeBudget ? Math.min(end, Math.ceil(bytes * (1 + SPARE_SHARE))) : bytes;
+    const growth =
+      bytes > this.#heapStart + BASE_MEMORY_BYTES
+        ? size - INITIAL_BYTES - this.#chargedBytes
+        : Math.max(0, bytes - this.#bytes.length);
     if (this.host !== null) meter.charge(growth);
     else this.onGrowth?.(growth);
-    this.#grow(bytes);
+    this.#chargedBytes += growth;
+    this.#grow(size);
     return 1;
   }
 

@@ -3,17 +3,9 @@
  * read-only tables, some use 32-bit arithmetic where Redis's Lua uses 64 bits, and some could overflow the
  * native stack.
  */
+import { MAX_STRING_BYTES } from '../../base/bytes.ts';
 import { cString } from '../../base/c-string.ts';
-import {
-  ALL_RESULTS,
-  type HostFunction,
-  INDEX,
-  type Lua,
-  SCRIPT_MEMORY_MAX,
-  ScriptStopped,
-  type State,
-  TYPE,
-} from '../lua.ts';
+import { ALL_RESULTS, type HostFunction, INDEX, type Lua, ScriptStopped, type State, TYPE } from '../lua.ts';
 import { backingOf, isProtected, pushShownMetatable } from '../protection.ts';
 import { format } from './format.ts';
 
@@ -214,7 +206,8 @@ const rep: HostFunction = (lua, state) => {
   const text = lua.checkString(state, 1);
   const times = Math.trunc(lua.api.luaL_checknumber(state, 2));
   const length = times > 0 ? text.length * times : 0;
-  if (length > SCRIPT_MEMORY_MAX) throw new ScriptStopped('memory');
+  if (length > lua.memoryMax) throw new ScriptStopped('memory');
+  if (length > MAX_STRING_BYTES) throw new ScriptStopped('length');
   lua.charge(length / 16);
   // The result exists once outside the interpreter and twice inside it.
   lua.require(3 * length);

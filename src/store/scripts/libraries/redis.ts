@@ -1,6 +1,6 @@
 /** `redis`: the API through which scripts access the server. Also `math.random` and `os.clock`. */
 import { cString } from '../../base/c-string.ts';
-import { INDEX, TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
+import { HELD_BYTES_MAX, INDEX, TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
 import { withoutLastLineEnds } from '../lua-to-reply.ts';
 import { formatG, FRACTION_STEPS } from '../numbers.ts';
 import { pushReply } from '../reply-to-lua.ts';
@@ -74,7 +74,7 @@ function takeArguments(lua: Lua, state: State): string[] | null {
   let bytes = 0;
   for (let index = 1; index <= count; index++) {
     const type = api.lua_type(state, index);
-    if (type === TYPE.string) args.push(lua.string(state, index, ARGUMENT_BYTE_STEPS));
+    if (type === TYPE.string) args.push(lua.string(state, index, ARGUMENT_BYTE_STEPS, HELD_BYTES_MAX));
     else if (type === TYPE.number) args.push(numberText(lua, state, index));
     else {
       api.lua_settop(state, 0);
