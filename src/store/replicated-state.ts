@@ -5,6 +5,7 @@ import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import type { StateKind } from './replicated/kind.ts';
 import { Leases } from './replicated/leases.ts';
 import { Meta } from './replicated/meta.ts';
+import { recentRemovals } from './replicated/recent-removals.ts';
 import { Shard } from './shard/shard.ts';
 import type { Transfer } from './shard/transfer.ts';
 import type { TransactionTable } from './transactions/table.ts';
@@ -24,6 +25,7 @@ const KINDS = {
   once: (): ExactlyOnceTable => new ExactlyOnceTable(),
   transfer: ({ shard }: Host): Transfer => shard.transfer,
   evalScripts: (): EvalScripts => new EvalScripts(),
+  recentRemovals: ({ databases }: Host): StateKind => recentRemovals(databases.removalHistory),
 };
 
 type KindName = keyof typeof KINDS;

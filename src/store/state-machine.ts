@@ -45,7 +45,6 @@ import { OUT_OF_MEMORY } from './errors.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { raiseSessionHorizon } from './slots/state.ts';
 import { invariant } from './base/invariant.ts';
-import { UNSETTLED } from './keyspace/keyspace.ts';
 import { type WaitingCall, WaitingCalls } from './waiting-calls.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, timeOfKey } from './replicated/exactly-once.ts';
 import { NO_DATA_LIMITS } from './replicated/memory.ts';
@@ -214,6 +213,7 @@ export class StateMachine extends StoreState {
     this.entry = 0;
     const { state, transfer } = this.shard;
     transfer.passTime(this.logTime);
+    this.databases.removalHistory.passTime(this.logTime);
     if (state !== null) {
       state.hasForgotten ||= this.once.hasEvicted;
       raiseSessionHorizon(state, this.once.forgottenId, this.format);
@@ -775,7 +775,7 @@ export class StateMachine extends StoreState {
   #unchanged(watches: readonly Watch[], now: number): boolean {
     for (const { key, version, database } of watches) {
       if (version === ANY_VERSION && this.format >= FORMAT_OF.slotPatterns) continue;
-      if (version === UNSETTLED || this.version(key, now, database) !== version) return false;
+      if (!this.isUnchanged(key, version, now, database)) return false;
     }
     return true;
   }

@@ -212,8 +212,17 @@ export class StoreState extends StateView {
   version(key: string, now: number = this.logTime, database = 0): number {
     const version = this.databases.at(database).version(key, this.#timeOf(key, now));
     const lock = this.shard.transactions.lockOfKey(key);
+    if (lock === undefined || version <= 2 * lock.number + 1) return version;
     // The commit may create the key with a lower number, and removing it again would restore this version.
-    return lock !== undefined && version > 2 * lock.number + 1 ? UNSETTLED : version;
+    const isMissing = version % 2 === 1 && version !== UNSETTLED;
+    return isMissing && this.format >= FORMAT_OF.removalHistory ? 2 * lock.number + 1 : UNSETTLED;
+  }
+
+  /** Whether the key is unchanged since {@link version} returned `watched`. */
+  isUnchanged(key: string, watched: number, now: number = this.logTime, database = 0): boolean {
+    if (this.format < FORMAT_OF.removalHistory)
+      return watched !== UNSETTLED && this.version(key, now, database) === watched;
+    return this.databases.at(database).isUnchanged(key, this.#timeOf(key, now), watched);
   }
 
   /** Time stands still in a locked slot: see `timeOfRead`. */

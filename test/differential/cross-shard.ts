@@ -89,7 +89,6 @@ function transaction(source: Source): string[][] {
   return [['MULTI'], ...calls, [source.chance(0.05) ? 'DISCARD' : 'EXEC']];
 }
 
-/** Makes only one change, because a key that is created and deleted again is an intended difference. */
 function watched(source: Source): string[][] {
   const change = source.pick(COMMANDS)(source);
   const touched = change.filter((arg) => ALL_KEYS.some((key) => key === arg));

@@ -44,10 +44,6 @@ function script(source: Source): string[] {
   return ['EVAL', SCRIPT, '0', ...calls(source).flatMap((args) => [String(args.length), ...args])];
 }
 
-/**
- * Makes only one change between WATCH and EXEC, because a key that is created and deleted again is an
- * intended difference from Redis.
- */
 function watched(source: Source): string[][] {
   const key = source.key();
   const change = source.pick([

@@ -2,9 +2,8 @@
  * Generates random command sequences from a seed, to compare the replies of Redis with those of the store.
  * There are few keys, so that commands operate on each other's results, and the arguments include edge cases.
  *
- * Two rules make the replies independent of how fast a sequence runs. Expiry times are either far in the
- * future and at least a minute apart, or shorter than the pause that follows. And no key is watched while
- * commands run that create and remove it in one step (see README.md).
+ * The replies do not depend on how fast a sequence runs, because expiry times are either far in the
+ * future and at least a minute apart, or shorter than the pause that follows.
  */
 
 export type Step =

@@ -27,6 +27,7 @@ import { NEWER } from './newer.ts';
 import { RedisServer, serverVersion } from './redis-server.ts';
 import { isPredictable, type Prediction, ShardRules } from './sharded.ts';
 import { shrink } from './shrink.ts';
+import { whileWatched } from './while-watched.ts';
 
 /** Number of commands in one sequence. */
 const SEQUENCE = 250;
@@ -157,7 +158,9 @@ function sequence(groups: readonly Group[], basics: Group | undefined, seed: num
       commands.push(...source.pick(group.scenes)(source));
     } else commands.push(commandOf(group, source));
   }
-  return commands;
+  return commands.flatMap((command) =>
+    command[0] === 'WATCH' ? [command, ...whileWatched(source, command[1] ?? '')] : [command],
+  );
 }
 
 const STALE_ERRNO_ERROR = "scores can't be converted into double";

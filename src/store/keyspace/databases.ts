@@ -5,6 +5,7 @@
  * Each request carries its database number, so SELECT changes only the connection. The number of databases is
  * in the log, because scripts and MOVE depend on it.
  */
+import { RemovalHistory } from './removal-history.ts';
 import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
@@ -69,6 +70,7 @@ export class Databases implements SharedState {
   recordsCreation = false;
   readonly usage: UsageClock = new UsageClock();
   readonly scriptHistory: ScriptHistory = new ScriptHistory();
+  readonly removalHistory: RemovalHistory = new RemovalHistory();
   readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;
   waiting: SharedState['waiting'] = null;

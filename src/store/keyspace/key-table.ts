@@ -101,6 +101,11 @@ export class KeyTable {
     return entries;
   }
 
+  /** Returns the keys of a bucket in the same order on every node. */
+  sortedKeysOf(bucket: number): string[] {
+    return this.keysBetween(bucket, '', null).sort();
+  }
+
   /** Returns the keys of a bucket in the range `[from, end)`, in no particular order. `null`: no end. */
   keysBetween(bucket: number, from: string, end: string | null): string[] {
     const keys: string[] = [];

@@ -45,6 +45,8 @@ export const UNSETTLED: number = Number.MAX_SAFE_INTEGER;
 /** Estimated memory of a key on the heap with a TTL, and of an empty keyspace. */
 const KEY_BYTES = 192;
 const KEYSPACE_BYTES: number = 192 * 1024;
+/** A flush or swap of more keys enters the removal history as whole buckets, which bounds its time. */
+const LISTED_KEYS_MAX: number = BUCKET_COUNT;
 
 /**
  * A point-in-time view of the keys (see `view.ts`). It is notified before every change, so that it can keep
@@ -85,8 +87,8 @@ export class Keyspace {
   /**
    * The *removal version* of each bucket: the highest version of all keys removed from it. It serves as the
    * version of missing keys. Without it, a key could be created and deleted between WATCH and EXEC unnoticed,
-   * although a GET in between had seen it. One number per removed key would take unbounded memory. With one
-   * per bucket, some watches on missing keys fail spuriously when another key of the bucket is removed.
+   * although a GET in between had seen it. One number per removed key would take unbounded memory. The keys
+   * of a bucket are told apart by `removal-history.ts`.
    */
   #removals: Float64Array = new Float64Array(BUCKET_COUNT);
   #parts = new PartExpiries();
@@ -279,6 +281,17 @@ export class Keyspace {
     return 2 * Math.max(this.#removals[bucketOf(fnv1a(key))] ?? 0, entry?.version ?? 0) + 1;
   }
 
+  /** Whether the key is unchanged since {@link version} returned `watched`. */
+  isUnchanged(key: string, now: number, watched: number): boolean {
+    const version = this.version(key, now);
+    if (version === UNSETTLED || version < watched) return false;
+    if (version === watched) return true;
+    if (version % 2 === 0 || watched % 2 === 0) return false;
+    const since = (watched - 1) / 2;
+    if ((this.peek(key)?.version ?? 0) > since) return false;
+    return !this.#shared.removalHistory.mayInclude(key, fnv1a(key), this.database, since);
+  }
+
   /** Returns the number of the last write that changed the value at this entry's key, including by SWAPDB. */
   versionOf(entry: Pick<Entry, 'version'>): number {
     return Math.max(entry.version, this.swappedAt);
@@ -443,6 +456,7 @@ export class Keyspace {
     reportPrevious(this.#shared, key, entry, hasExpired ? 'expired' : reason, this.database);
     this.#uncountValue(entry);
     const at = bucketOf(hash);
+    this.#recordRemoval(key, hash, entry.version);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
     const { ownership } = this.#shared;
     if (ownership.hides(key))
@@ -460,7 +474,7 @@ export class Keyspace {
     for (const view of this.#views) view.beforeClear();
     // Set the removal versions as if every key had just been written. Finding each bucket's actual highest
     // version would require visiting every key.
-    this.#raiseRemovalsOf(this.#table);
+    this.#raiseRemovalsOf(this);
     const { table, size } = this;
     this.#table = this.newTable();
     this.#parts = new PartExpiries();
@@ -483,16 +497,35 @@ export class Keyspace {
     this.swappedAt = this.writeNumber;
     other.swappedAt = this.writeNumber;
     [this.#removals, other.#removals] = [other.#removals, this.#removals];
-    for (const table of [this.#table, other.#table]) {
-      this.#raiseRemovalsOf(table);
-      other.#raiseRemovalsOf(table);
+    for (const keyspace of [this, other]) {
+      this.#raiseRemovalsOf(keyspace);
+      other.#raiseRemovalsOf(keyspace);
     }
   }
 
-  /** Gives a new version to the missing keys of each bucket in which the table has a key. */
-  #raiseRemovalsOf(table: KeyTable): void {
-    for (let bucket = 0; (bucket = table.nextOccupied(bucket)) < BUCKET_COUNT; bucket++)
-      this.#removals[bucket] = this.writeNumber;
+  /** Records that the current write removes the keys that a keyspace has. */
+  #raiseRemovalsOf({ table, size }: Keyspace): void {
+    const listsKeys = size <= LISTED_KEYS_MAX && this.#shared.format >= FORMAT_OF.removalHistory;
+    for (let bucket = 0; (bucket = table.nextOccupied(bucket)) < BUCKET_COUNT; bucket++) {
+      if (!listsKeys) this.#raiseRemoval(null, bucket);
+      else
+        for (const key of table.sortedKeysOf(bucket)) {
+          const hash = fnv1a(key);
+          const entry = table.get(key, hash) as Entry;
+          this.#raiseRemoval(key, hash, isExpired(entry, this.usage.now) ? entry.version : this.writeNumber);
+        }
+    }
+  }
+
+  #raiseRemoval(key: string | null, hash: number, version = this.writeNumber): void {
+    this.#recordRemoval(key, hash, version);
+    this.#removals[bucketOf(hash)] = this.writeNumber;
+  }
+
+  /** Call before the bucket's removal version changes. See `RemovalHistory.add`. */
+  #recordRemoval(key: string | null, hash: number, version: number): void {
+    if (this.#shared.format < FORMAT_OF.removalHistory) return;
+    this.#shared.removalHistory.add(key, hash, this.database, version, this.#removals[bucketOf(hash)] ?? 0);
   }
 
   /** Reports a keyspace event. */
@@ -536,7 +569,7 @@ export class Keyspace {
    * their slot.
    */
   raiseRemovals(): void {
-    this.#removals.fill(this.writeNumber);
+    for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) this.#raiseRemoval(null, bucket);
   }
 
   /** Restores an entry from a snapshot. Returns false if the key exists already. */

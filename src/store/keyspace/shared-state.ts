@@ -1,4 +1,5 @@
 import type { NotificationTargets } from './notifications.ts';
+import type { RemovalHistory } from './removal-history.ts';
 import type { ScriptHistory } from './script-history.ts';
 import type { UsageClock } from './usage.ts';
 
@@ -24,6 +25,7 @@ export interface SharedState extends NotificationTargets {
   copiedBytes: number;
   /** The time for access statistics and events, which are not replicated. Set before every command. */
   readonly usage: UsageClock;
+  readonly removalHistory: RemovalHistory;
   readonly scriptHistory: ScriptHistory;
   /** Whether entries are `TimedEntry`. */
   readonly timed: boolean;

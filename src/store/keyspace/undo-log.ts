@@ -7,6 +7,7 @@
  * the new value. So the data types need no inverse operations.
  */
 import { meter } from '../base/meter.ts';
+import type { RemovalHistory } from './removal-history.ts';
 
 /** Memory of a step or a notification, including its slot in the array. */
 const ITEM_BYTES = 112;
@@ -19,11 +20,12 @@ export interface Notification {
   deliver(): void;
 }
 
-/** The counters of a store that a request changes. */
+/** What a rollback restores without steps. */
 interface Counters {
   writeNumber: number;
   bytes: number;
   copiedBytes: number;
+  readonly removalHistory: RemovalHistory;
 }
 
 export class UndoLog {
@@ -54,6 +56,7 @@ export class UndoLog {
     this.writeNumber = this.#counters.writeNumber;
     this.#bytes = this.#counters.bytes;
     this.#copiedBytes = this.#counters.copiedBytes;
+    this.#counters.removalHistory.save();
   }
 
   /**
@@ -109,6 +112,7 @@ export class UndoLog {
     this.#counters.writeNumber = this.writeNumber;
     this.#counters.bytes = this.#bytes;
     this.#counters.copiedBytes = this.#copiedBytes;
+    this.#counters.removalHistory.rollBack();
   }
 
   #close(): void {

@@ -202,8 +202,7 @@ export function sweep({ databases, shard }: Context, state: ShardState, keys: nu
         return;
       }
       looks += table.sizeOf(bucket);
-      for (const key of table.entriesOf(bucket).map((entry) => entry.key))
-        if (needed[keySlot(key)] === 0) keyspace.delete(key);
+      for (const key of table.sortedKeysOf(bucket)) if (needed[keySlot(key)] === 0) keyspace.delete(key);
     }
   }
   state.sweep = null;

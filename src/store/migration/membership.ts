@@ -248,6 +248,6 @@ function deleteLeftoverKeys({ databases, shard }: Context, lost: Ranges): void {
   const isLost = flagsOf(lost);
   for (const keyspace of databases.all)
     for (let bucket = 0; bucket < BUCKET_COUNT; bucket++)
-      for (const key of keyspace.table.entriesOf(bucket).map((entry) => entry.key))
+      for (const key of keyspace.table.sortedKeysOf(bucket))
         if (isLost[keySlot(key)] === 1) keyspace.delete(key);
 }
