@@ -10,7 +10,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
-import { heapBytes, sweepAfterCollections } from '../memory/heap.ts';
+import { collectSoon, heapBytes, sweepAfterCollections } from '../memory/heap.ts';
 import { NodeCapacity } from '../memory/node-capacity.ts';
 import { collectWhenIdle, collectWhenNextIdle } from '../memory/idle-collector.ts';
 import { EMPTY_NODE_BYTES } from '../memory/minimum.ts';
@@ -306,6 +306,10 @@ class Server {
     meter.beforeLarge = (bytes) => {
       this.#heap.allocated += bytes;
       allocating(bytes);
+    };
+    meter.afterLargeScript = () => {
+      setImmediate(collectSoon);
+      collectWhenNextIdle();
     };
     this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
     this.#heap.observe(() => store.databases.memoryUse(api.keyIndexBytes));

@@ -80,6 +80,8 @@ class Meter {
    * because its callers check a growing total millions of times.
    */
   beforeLarge: (bytes: number) => void = () => undefined;
+  /** A hook that is called when a large Lua interpreter has become garbage. It must not use the store. */
+  afterLargeScript: () => void = () => undefined;
   /**
    * The total size of large allocations since the process that hosts the store last reset this field. It
    * includes every long string that was built.

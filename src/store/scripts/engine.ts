@@ -266,7 +266,9 @@ class ScriptEngine {
     lua.library = null;
     lua.onGrowth = null;
     lua.countsAll = false;
-    if (lua.grown) this.#lua = null;
+    if (!lua.grown) return;
+    this.#lua = null;
+    if (lua.exceedsBaseMemory) meter.afterLargeScript();
   }
 
   /** Returns images of a fresh interpreter, so that they do not depend on earlier runs in this process. */

@@ -270,6 +270,10 @@ export class Lua {
     return this.#grown;
   }
 
+  get exceedsBaseMemory(): boolean {
+    return this.#bytes.length > this.#heapStart + BASE_MEMORY_BYTES;
+  }
+
   // --- Limits ----------------------------------------------------------------------------------------------
 
   /** Whether the additional step charges of log format 5 apply. See {@link ScriptHost.countsAll}. */

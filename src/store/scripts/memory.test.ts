@@ -1,5 +1,6 @@
 /** The memory of scripts beyond the interpreter's base memory. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { meter } from '../base/meter.ts';
 import { allowanceFor } from '../budget.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { Harness } from '../testing/harness.ts';
@@ -30,6 +31,13 @@ test('every node rolls back a script that exceeds its budget, also after a large
   expect(String(harness.run('EVAL', HOLD, '0', '125'))).toMatch(/OOM .* not applied.*--memory/);
   expect(harness.run('DBSIZE')).toBe(0);
   expect(harness.follower().digest()).toBe(harness.store.digest());
+});
+
+test('the host is told to release the memory of a large script, also of one that was stopped', () => {
+  const hook = vi.spyOn(meter, 'afterLargeScript');
+  onTestFinished(() => hook.mockRestore());
+  for (const mib of ['20', '70', '200']) withBudget(80).run('EVAL', HOLD, '0', mib);
+  expect(hook).toHaveBeenCalledTimes(2);
 });
 
 test('a script within the base memory runs on a nearly full node', () => {

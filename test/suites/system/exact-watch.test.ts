@@ -13,7 +13,7 @@ let serial = 0;
 
 /** Creates `count` keys. Deletes half of them, and lets the others expire. */
 async function removeOthers(client: RespClient, count: number): Promise<void> {
-  const keys = Array.from({ length: count }, () => `other:${serial++}`);
+  const keys = Array.from({ length: count }, (_, at) => `{${at < count / 2 ? 'a' : 'b'}}:${serial++}`);
   const replies = await client.send([
     ...keys.map((key) => ['SET', key, '', 'PX', '50']),
     ...keys.slice(count / 2).map((key) => ['DEL', key]),
