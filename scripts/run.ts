@@ -56,7 +56,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       rolling: 'bench/rolling.ts',
       shards: 'bench/shards.ts',
       start: 'bench/start.ts',
-      streams: 'bench/streams.ts',
+      builds: 'bench/builds.ts',
       tables: 'bench/tables/main.ts',
       transactions: 'bench/transactions.ts',
       transfer: 'bench/transfer.ts',

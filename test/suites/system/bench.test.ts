@@ -108,9 +108,15 @@ test('the benchmark of tables reports a row for each selected table', async () =
   expect(out).toMatch(/^\| sessions \| 10,000( \| [\d.]+){6} \|$/m);
 });
 
-test('the benchmark of streams reports a ratio for each command', async () => {
-  const printed = await run(process.execPath, argumentsOf('streams.ts --sizes 3000 --rounds 1'));
-  expect(printed.match(/^\| X[A-Z ]+ \| 3000( \| [\d.]+){2} \|$/gm)).toHaveLength(4);
+test.each([
+  ['keys', 3],
+  ['streams', 4],
+])('the comparison of builds reports ratios for each command on %s', async (workload, commands) => {
+  const printed = await run(
+    process.execPath,
+    argumentsOf(`builds.ts --workload ${workload} --sizes 3000 --rounds 1`),
+  );
+  expect(printed.match(/^\| [A-Z ]+ \| 3000( \| [\d.]+){3} \|$/gm)).toHaveLength(commands);
 });
 
 test('--help lists the options of a benchmark', async () => {

@@ -1,18 +1,20 @@
 /**
- * `npm run bench -- streams` compares the CPU time of stream commands with that of other builds. Each build
+ * `npm run bench -- builds` compares the CPU time of a few commands with that of other builds. Each build
  * is one node that writes its log without syncing it. All get the same pipelines, in turns. The figures
  * include all threads, because the garbage collector frees the entries. Needs Linux.
  *
  * ```
  * --against a,b        other builds: built checkouts, or their CLI entry files
- * --sizes a,b          the bytes of an entry
+ * --workload NAME      keys or streams
+ * --sizes a,b          the bytes of a value
  * --pipeline N         requests in a pipeline
- * --rounds N           how often a backlog is added, read and trimmed, after a warm-up
+ * --rounds N           how often the workload runs, after a warm-up
  * ```
  */
 import { pipelineOf, Subject } from './commands/subject.ts';
 import { fail, optionsOf, programAt } from './options.ts';
 import { CLI } from './processes.ts';
+import { median } from './results.ts';
 import { startKvorumSystem } from './systems.ts';
 import { watchUsage } from './usage.ts';
 
@@ -32,6 +34,7 @@ const FLAGS = [
 
 const options = optionsOf({
   against: { type: 'string', default: CLI },
+  workload: { type: 'string', default: 'keys' },
   sizes: { type: 'string', default: '100,3000' },
   pipeline: { type: 'string', default: '200' },
   rounds: { type: 'string', default: '20' },
@@ -43,6 +46,9 @@ const [sizes, depth, rounds] = [
 ];
 if (![...sizes, depth, rounds].every((value) => Number.isInteger(value) && value > 0))
   fail('--sizes, --pipeline and --rounds take positive whole numbers');
+const round =
+  { keys: roundOfKeys, streams: roundOfStreams }[options.workload] ??
+  fail('--workload takes keys or streams');
 const others = options.against.split(',');
 const nodes: { readonly subject: Subject; readonly pid: number | undefined }[] = [];
 const systems = [];
@@ -68,8 +74,24 @@ async function measure(count: number, lineAt: (at: number) => string): Promise<n
   return usages.map((usage) => usage(count).cpuUs);
 }
 
-async function round(size: number): Promise<Record<string, number[]>> {
-  const entries = 20 * Math.ceil(Math.min(BACKLOG.entries, BACKLOG.bytes / size) / 20);
+function countFor(size: number): number {
+  return 20 * Math.ceil(Math.min(BACKLOG.entries, BACKLOG.bytes / size) / 20);
+}
+
+async function roundOfKeys(size: number): Promise<Record<string, number[]>> {
+  const [keys, value] = [countFor(size), 'v'.repeat(size)];
+  return {
+    SET: await measure(keys, (at) => `SET session:${at} ${value}`),
+    EVAL: await measure(
+      keys / 4,
+      (at) => `EVAL return(redis.call('SET',KEYS[1],ARGV[1])) 1 session:${at} ${value}`,
+    ),
+    DEL: await measure(keys, (at) => `DEL session:${at}`),
+  };
+}
+
+async function roundOfStreams(size: number): Promise<Record<string, number[]>> {
+  const entries = countFor(size);
   const value = 'v'.repeat(size);
   await measure(2, (at) => (at === 0 ? 'DEL queue' : 'XGROUP CREATE queue workers 0 MKSTREAM'));
   return {
@@ -80,21 +102,23 @@ async function round(size: number): Promise<Record<string, number[]>> {
   };
 }
 
-console.log(`| command | bytes | µs | ${others.map((path) => `÷ ${path}`).join(' | ')} |`);
-console.log(`|---|${'--:|'.repeat(2 + others.length)}`);
+console.log(`| command | bytes | µs | ${others.map((path) => `÷ ${path} | median`).join(' | ')} |`);
+console.log(`|---|${'--:|'.repeat(2 + 2 * others.length)}`);
 for (const size of sizes) {
-  const totals = new Map<string, number[]>();
+  const results: Record<string, number[]>[] = [];
   for (let left = WARM_UP_ROUNDS; left > 0; left--) await round(size);
-  for (let left = rounds; left > 0; left--)
-    for (const [name, times] of Object.entries(await round(size)))
-      totals.set(
-        name,
-        times.map((us, at) => us + (totals.get(name)?.[at] ?? 0)),
-      );
-  for (const [name, [own = 0, ...theirs]] of totals)
+  for (let left = rounds; left > 0; left--) results.push(await round(size));
+  for (const name of Object.keys(results[0] ?? {})) {
+    const [own = [], ...theirs] = nodes.map((_, at) => results.map((result) => result[name]?.[at] ?? NaN));
+    const mean = (times: number[]): number => times.reduce((sum, us) => sum + us) / rounds;
+    const ratios = theirs.flatMap((times) => [
+      mean(own) / mean(times),
+      median(own.map((us, at) => us / (times[at] ?? NaN))),
+    ]);
     console.log(
-      `| ${[name, size, (own / rounds).toFixed(1), ...theirs.map((us) => (own / us).toFixed(2))].join(' | ')} |`,
+      `| ${[name, size, mean(own).toFixed(1), ...ratios.map((ratio) => ratio.toFixed(2))].join(' | ')} |`,
     );
+  }
 }
 for (const { subject } of nodes) subject.close();
 for (const system of systems) await system.stop();
