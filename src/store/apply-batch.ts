@@ -6,7 +6,7 @@
 import type { Allowance } from './budget.ts';
 import type { Call, DataCommand, Watch } from './command.ts';
 import { withOneDatabase } from './commands/databases.ts';
-import type { Wait } from './context.ts';
+import type { ChannelReceivers, Wait } from './context.ts';
 import { decodeBatch, type Operation } from './encoding/batch.ts';
 import { keepsReply, loggedCommand } from './encoding/logged.ts';
 import { FORMAT_OF } from './entry-format.ts';
@@ -52,11 +52,20 @@ export interface TicketHolder {
   runTicket(ticket: string, call: Call): boolean;
 }
 
+/** Counts the subscribers of the channels that the scripts of the leader's next entry may publish to. */
+export interface ReceiverCounter {
+  readonly hasSubscribers: boolean;
+  add(call: Call): void;
+  /** Returns the counts for the calls that were added, or null if all are 0, and starts the next entry. */
+  take(): ChannelReceivers | null;
+}
+
 /** The methods of `StateMachine` that are needed to apply a log entry. */
 interface EntryTarget {
   readonly databases: Databases;
   readonly ticketHolder: TicketHolder | null;
   allowance: Allowance | null;
+  receivers: ChannelReceivers | null;
   beginEntry(index: number, time: number, format: number): void;
   endEntry(): void;
   liftStepLimit(): void;
@@ -127,6 +136,7 @@ export function applyOperations(
     else if (run.kind === 'unlimited') store.liftStepLimit();
     else if (run.kind === 'databases') store.databases.count = run.count;
     else if (run.kind === 'ticket') ticket = run.ticket;
+    else if (run.kind === 'receivers') store.receivers = run.counts;
     else if (run.kind === 'skip') continue;
     else {
       const verdict = filter === undefined || filter(at);

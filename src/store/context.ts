@@ -39,6 +39,14 @@ export interface Wait {
   readonly retry: readonly string[];
 }
 
+/** How many subscribers receive a PUBLISH and an SPUBLISH to one name. */
+export interface Receivers {
+  readonly plain: number;
+  readonly sharded: number;
+}
+
+export type ChannelReceivers = ReadonlyMap<string, Receivers>;
+
 /** Data and effects that a handler may use, besides its arguments and its reply. */
 export interface Context extends StateView {
   /** The selected database. */
@@ -65,6 +73,8 @@ export interface Context extends StateView {
   readonly isLocalRead?: boolean;
   /** Those of the entry. Missing in the commands of a script. */
   readonly dataLimits?: DataLimits;
+  /** The counts that the entry carries for its scripts. */
+  readonly receivers?: ChannelReceivers | null;
   /** Whether a script has called the command. */
   readonly isInScript?: true;
   /**
@@ -114,6 +124,7 @@ export class StoreContext extends StateView implements Context {
   rejections = 0;
   isLocalRead = false;
   dataLimits: DataLimits = NO_DATA_LIMITS;
+  receivers: ChannelReceivers | null = null;
   /** Whether the running command may block its client, and what the client then waits for. */
   mayWait = false;
   waits: Wait | null = null;

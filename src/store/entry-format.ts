@@ -136,6 +136,8 @@ export const FORMAT_OF = {
   removalHistory: 12,
   /** A script may use the whole memory budget of its request. */
   largeScripts: 12,
+  /** An entry carries the numbers of subscribers with which PUBLISH replies to its scripts. */
+  scriptReceivers: 12,
 } as const;
 
 /** Newest format that this release reads. */

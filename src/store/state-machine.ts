@@ -19,7 +19,7 @@
  * has passed. The log decides when its memory is freed (by a write that accesses the key, or by an expiry
  * operation), so even the number of keys is the same on every node.
  */
-import { applyBatch, type CallObserver, type TicketHolder } from './apply-batch.ts';
+import { applyBatch, type CallObserver, type ReceiverCounter, type TicketHolder } from './apply-batch.ts';
 import { meter, RequestStopped } from './base/meter.ts';
 import {
   type Allowance,
@@ -38,7 +38,7 @@ import { ANY_VERSION, type Call, type DataCommand, type Watch, runCommand } from
 import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from './commands/conditions.ts';
 import { rejectedCommand } from './commands/pure.ts';
 import { changesData, isImportBatch, readOnlyError } from './commands/transfer.ts';
-import { IMPORT_TIME, type StoreContext, type Wait } from './context.ts';
+import { type ChannelReceivers, IMPORT_TIME, type StoreContext, type Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { OUT_OF_MEMORY } from './errors.ts';
@@ -81,6 +81,8 @@ const UNOBSERVED: CallObserver = { starts: () => {}, ran: () => {} };
 /** Runs entries and reads. {@link StoreState} holds the data that they work on. */
 export class StateMachine extends StoreState {
   ticketHolder: TicketHolder | null = null;
+  /** Set by the client port, for the write batcher. Applying an entry never calls it. */
+  receiverCounter: ReceiverCounter | null = null;
   /** Number of commands of the entry that were run. */
   #ordinal = 0;
   /**
@@ -145,6 +147,7 @@ export class StateMachine extends StoreState {
     this.databases.useFormat(format);
     this.writes.scripts.renew();
     this.allowance = null;
+    this.receivers = null;
     this.databases.usage.now = this.logTime;
     this.databases.reportsOverwrites = namesOverwrites(this.meta.get('settings', NOTIFY_SETTING) ?? '');
   }
@@ -157,6 +160,11 @@ export class StateMachine extends StoreState {
     const { format } = this.writes;
     this.#writeBudget.allow(allowance ?? (format >= FORMAT_OF.budgets ? UNLIMITED : null));
     this.writes.dataLimits = (format >= FORMAT_OF.dataLimits ? allowance?.limits : null) ?? NO_DATA_LIMITS;
+  }
+
+  /** Sets what PUBLISH replies to the next scripts of the open entry. */
+  set receivers(counts: ChannelReceivers | null) {
+    this.writes.receivers = counts;
   }
 
   /**

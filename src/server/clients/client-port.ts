@@ -30,6 +30,7 @@ import { clusterDown, ERRORS, errorText, redirection } from '../errors.ts';
 import type { CommandTable, PortContext, PortSettings, PortStatistics } from '../commands/context.ts';
 import type { CountPeers } from '../pubsub/count-report.ts';
 import { RemoteCounts } from '../pubsub/remote-counts.ts';
+import { ScriptReceivers } from '../pubsub/script-receivers.ts';
 import { SubscriberCounts } from '../pubsub/subscriber-counts.ts';
 import { type Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
@@ -186,6 +187,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       options.countPeers,
       systemClock,
     );
+    engine.store.receiverCounter = new ScriptReceivers(this.subscriptions, remoteCounts);
     this.shards = options.shards ?? null;
     if (this.shards !== null) this.shards.clients = this;
     this.tracking = new Tracking(engine.events, this.connections, this.memory);

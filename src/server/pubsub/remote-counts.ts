@@ -38,6 +38,19 @@ export class RemoteCounts {
     this.#logger = logger;
   }
 
+  get isEmpty(): boolean {
+    return this.#bytes === 0;
+  }
+
+  /** The patterns that have subscribers, by their literal prefix. */
+  get patternIndex(): Pick<PrefixIndex<string>, 'some'> {
+    return this.#patterns;
+  }
+
+  count(space: Space, name: string): number {
+    return this.#totals[space].get(name) ?? 0;
+  }
+
   /** Returns the sums over all other nodes, by name. */
   totals(space: Space): MapView<string, number> {
     return this.#totals[space];

@@ -7,7 +7,8 @@
  * could not reply immediately, as it must in a transaction.
  *
  * The counts are not in the log, so they cost no disk write and need no majority. Nor may they affect the
- * replicated state: scripts do not see them, and replies with them are not stored for retries.
+ * replicated state: replies with them are not stored for retries, and scripts see only those that the leader
+ * has copied into their entry (`script-receivers.ts`).
  */
 import { type Clock, coalesced } from '../clock.ts';
 import { type CountPeers, TICK_MS } from './count-report.ts';
@@ -42,7 +43,7 @@ export class SubscriberCounts implements SubscriptionView {
   }
 
   count(space: Space, name: string): number {
-    return this.#local.count(space, name) + (this.remote.totals(space).get(name) ?? 0);
+    return this.#local.count(space, name) + this.remote.count(space, name);
   }
 
   get patterns(): number {

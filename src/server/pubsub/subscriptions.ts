@@ -134,6 +134,11 @@ export class Subscriptions {
     return this.#spaces.patterns.size;
   }
 
+  /** The patterns that have subscribers, by their literal prefix. */
+  get patternIndex(): Pick<PrefixIndex<string>, 'some'> {
+    return this.#patterns;
+  }
+
   /** Delivers a message. Returns the number of subscribers that got it. */
   message(channel: string, message: string, sharded: boolean): number {
     let receivers = this.#deliver(this.#spaces[sharded ? 'shards' : 'channels'].get(channel), [

@@ -165,7 +165,7 @@ describe('scripts', () => {
       );
   });
 
-  test('can publish, but always see 0 receivers', () => {
+  test('can publish, but never see the receivers that only this node knows', () => {
     const harness = new Harness();
     eventsOf(harness.store, 5);
     expect(harness.run('PUBLISH', 'channel', 'message')).toBe(5);

@@ -20,6 +20,7 @@
  * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
  * unlimited  (kind 11)                            the requests after it have passed a dry run: no step limit
  * ticket     (kind 12) := string                  the next operation serves this blocked client of a follower
+ * receivers  (kind 13) := count  { channel  plain  sharded }*     what PUBLISH and SPUBLISH reply to the scripts after it
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -40,7 +41,7 @@
  * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
  * | 11 | kind 12; `full` and `exhausted`; flag 4 of kind 4 |
- * | 12 | watches of missing keys are exact; scripts get more memory |
+ * | 12 | kind 13; watches of missing keys are exact; scripts get more memory |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -52,6 +53,7 @@ import { arrayFor } from '../base/arguments.ts';
 import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Allowance } from '../budget.ts';
 import { type Call, decidesOutcome, type Watch } from '../command.ts';
+import type { ChannelReceivers, Receivers } from '../context.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../entry-format.ts';
 import { withoutOwner } from '../commands/on-behalf.ts';
@@ -77,6 +79,7 @@ const KIND = {
   skip: 10,
   unlimited: 11,
   ticket: 12,
+  receivers: 13,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40, needsTtl: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -115,6 +118,7 @@ export type Operation =
   | ({ readonly kind: 'skip' } & RequestId)
   | { readonly kind: 'unlimited' }
   | { readonly kind: 'ticket'; readonly ticket: string }
+  | { readonly kind: 'receivers'; readonly counts: ChannelReceivers }
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -243,6 +247,16 @@ export class BatchEncoder {
     this.#operations++;
     this.#writer.byte(KIND.ticket);
     this.#writer.string(ticket);
+  }
+
+  addReceivers(counts: ChannelReceivers): void {
+    invariant(this.format >= FORMAT_OF.scriptReceivers, 'the format of this entry is too old for receivers');
+    this.#addNumber(KIND.receivers, counts.size);
+    for (const [channel, { plain, sharded }] of counts) {
+      this.#writer.string(channel);
+      this.#writer.varint(plain);
+      this.#writer.varint(sharded);
+    }
   }
 
   /** Adds keys that have expired on the leader. Each node removes those that have expired there, too. */
@@ -420,6 +434,9 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     case KIND.ticket:
       if (head !== KIND.ticket || format < FORMAT_OF.waitsAtLeader) break;
       return { kind: 'ticket', ticket: reader.string('a ticket') };
+    case KIND.receivers:
+      if (head !== KIND.receivers || format < FORMAT_OF.scriptReceivers) break;
+      return { kind: 'receivers', counts: readReceivers(reader) };
     case KIND.skip:
       if (head !== KIND.skip || format < FORMAT_OF.skips) break;
       return { kind: 'skip', ...readSkip(reader) };
@@ -433,6 +450,15 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     }
   }
   return reader.fail(`corrupt log entry: unknown operation ${head}`);
+}
+
+function readReceivers(reader: ByteReader): ChannelReceivers {
+  const counts = new Map<string, Receivers>();
+  for (let left = reader.count('the number of channels', 3); left > 0; left--) {
+    const channel = reader.string('a channel');
+    counts.set(channel, { plain: reader.varint('a count'), sharded: reader.varint('a count') });
+  }
+  return counts;
 }
 
 function readKeys(reader: ByteReader): string[] {

@@ -106,10 +106,7 @@ const NODE_LOCAL_SINCE_FORMAT_6: ReadonlySet<string> = new Set(
   'clusterscan commandlog hotkeys trimslots xcfgset xidmprecord'.split(' '),
 );
 
-/**
- * The context of the commands that a script calls. They never block, and publishing always reports 0
- * receivers.
- */
+/** The context of the commands that a script calls. They never block. */
 class CallContext extends StateView implements Context {
   /** A script's SELECT lasts until the script ends. */
   database: number;
@@ -158,10 +155,12 @@ class CallContext extends StateView implements Context {
     this.#outer.denied(user, reason, object);
   }
 
-  /** Replies 0, because the number of receivers differs between nodes, and scripts could use the number. */
+  /** Replies with the count in the entry, because the one that each node knows may differ. */
   publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void {
     this.#outer.publish(channel, message, sharded, noReply);
-    reply.integer(0);
+    if (this.format < FORMAT_OF.scriptReceivers) return reply.integer(0);
+    const receivers = this.#outer.receivers?.get(channel);
+    reply.integer(inputOf(this, (sharded ? receivers?.sharded : receivers?.plain) ?? 0));
   }
 
   wait(_wait: Wait): boolean {

@@ -2,6 +2,7 @@
 import { BatchEncoder } from '../encoding/batch.ts';
 import type { Allowance } from '../budget.ts';
 import type { Call } from '../command.ts';
+import type { ChannelReceivers } from '../context.ts';
 import { StateMachine } from '../state-machine.ts';
 import { dataCommandOf } from '../table.ts';
 import { TreeReply } from '../tree-reply.ts';
@@ -54,6 +55,8 @@ export class Harness {
   now = 1_000_000;
   /** The memory allowance of the next entries. */
   allowance: Allowance | null = null;
+  /** The numbers of subscribers that the next entries carry. */
+  receivers: ChannelReceivers | null = null;
   readonly #batch = new BatchEncoder();
 
   /** `format`: the format of the log entries. */
@@ -77,7 +80,7 @@ export class Harness {
   /** Runs a write, which may be an internal one. */
   write({ command, args }: Call): Reply {
     const recorder = new Recorder();
-    this.#addAllowance();
+    this.#addUpkeep();
     this.#batch.addCommand(args);
     this.#entry(() => this.store.execute(command, args, recorder));
     return recorder.replies[0] ?? null;
@@ -85,7 +88,7 @@ export class Harness {
 
   transaction(calls: readonly Call[], watches: readonly { key: string; version: number }[] = []): Reply {
     const recorder = new Recorder();
-    this.#addAllowance();
+    this.#addUpkeep();
     this.#batch.addTransaction(calls, watches);
     this.#entry(() => this.store.executeTransaction(calls, watches, recorder));
     return recorder.replies[0] ?? null;
@@ -108,14 +111,16 @@ export class Harness {
     return store;
   }
 
-  #addAllowance(): void {
+  #addUpkeep(): void {
     if (this.allowance !== null) this.#batch.addAllowance(this.allowance);
+    if (this.receivers !== null) this.#batch.addReceivers(this.receivers);
   }
 
   #entry(apply: () => void): void {
     const index = this.store.appliedIndex + 1;
     this.store.beginEntry(index, this.now, this.#batch.format);
     this.store.allowance = this.allowance;
+    this.store.receivers = this.receivers;
     apply();
     this.store.endEntry();
     this.payloads.push(this.#batch.finish(this.now));

@@ -7,6 +7,7 @@ import { call, lines, send } from '../../support/resp-client.ts';
 
 const HIDDEN = ['--cluster-enabled', 'no'];
 const EVENTUALLY = { timeout: 30_000 };
+const SCRIPT = `return{redis.call('PUBLISH',ARGV[1],'x'),redis.call('SPUBLISH',KEYS[1],'x')}`;
 
 async function subscribeAt(node: NodeProcess) {
   const client = ioredisOf(node, { retryStrategy: () => null });
@@ -24,6 +25,7 @@ async function expectCounts(nodes: readonly NodeProcess[], count: number): Promi
     'PUBSUB SHARDCHANNELS': ['part'].slice(0, count),
     'PUBLISH news x': 2 * count,
     'SPUBLISH part x': count,
+    [`EVAL ${SCRIPT} 1 part news`]: [2 * count, count],
   };
   const requests = lines(...Object.keys(expected));
   for (const node of nodes) {
@@ -43,6 +45,26 @@ async function expectCountsToFollow(nodes: readonly NodeProcess[]): Promise<void
   }
 }
 
+/** Calls a function as a restricted user in a session, and retries it after the subscriber has left. */
+async function expectCountsInFunction(nodes: readonly NodeProcess[], at: NodeProcess): Promise<void> {
+  const library = `#!lua name=l\nredis.register_function('f', function(KEYS, ARGV) ${SCRIPT} end)`;
+  await call(at, 'FUNCTION', 'LOAD', library);
+  await send(at, ...lines('ACL SETUSER app on >word ~part &* +@all'));
+  const [, id] = await send(at, ...lines('AUTH app word', 'KVORUM.SESSION OPEN'));
+  const requests = lines(
+    'AUTH app word',
+    `KVORUM.SESSION RESUME ${Number(id)} 1`,
+    'MULTI',
+    'FCALL f 1 part news',
+    'EXEC',
+  );
+  const client = await subscribeAt(at);
+  expect((await send(at, ...requests)).at(-1)).toEqual([[2, 1]]);
+  client.disconnect();
+  await awaitCount(nodes, 0);
+  for (const node of nodes) expect((await send(node, ...requests)).at(-1)).toEqual([[2, 1]]);
+}
+
 function awaitCount(nodes: readonly NodeProcess[], count: number): Promise<void> {
   return expect
     .poll(() => Promise.all(nodes.map((node) => call(node, 'PUBSUB', 'NUMSUB', 'news'))), EVENTUALLY)
@@ -53,6 +75,8 @@ test('a subscription counts at every node between its confirmations, without a l
   const cluster = await startCluster(3, HIDDEN);
   await cluster.connected();
   await expectCountsToFollow(cluster.nodes);
+
+  await expectCountsInFunction(cluster.nodes, await cluster.follower());
 
   const leader = await cluster.leader();
   const { commitIndex } = (await cluster.status(leader))!;
@@ -94,4 +118,9 @@ test('proxies count the subscribers of all shards', async () => {
   onTestFinished(() => sharded.stop());
   await sharded.move('0-16000', 's2');
   await expectCountsToFollow(sharded.nodes);
+
+  // `x` is in slot 16287, so this transaction spans both shards.
+  const requests = lines('MULTI', 'SET x 1', `EVAL ${SCRIPT} 1 part news`, 'EXEC');
+  await subscribeAt(sharded.nodes[0]!);
+  for (const node of sharded.nodes) expect((await send(node, ...requests)).at(-1)).toEqual(['OK', [2, 1]]);
 });

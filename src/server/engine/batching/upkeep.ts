@@ -1,4 +1,5 @@
 /** Maintenance operations that the leader adds to an entry, before the client requests. */
+import type { ReceiverCounter } from '../../../store/apply-batch.ts';
 import type { Allowance } from '../../../store/budget.ts';
 import type { Call } from '../../../store/command.ts';
 import type { BatchEncoder, Operation } from '../../../store/encoding/batch.ts';
@@ -21,7 +22,7 @@ const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
 const EXPIRED_KEYS_PER_COMMAND = 2;
 
 export type Upkeep =
-  | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' }>
+  | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' | 'receivers' }>
   | ({ readonly kind: 'command'; readonly once: null } & Call);
 
 /** A spread would call into V8's runtime. */
@@ -30,6 +31,17 @@ export function allowanceOf(
   limits: DataLimits,
 ): Upkeep {
   return { kind: 'allowance', dataBytes, memoryBytes, heldBytes, offHeapBytes, limits };
+}
+
+/** Returns the counts that the scripts among the requests need; null if there are none. */
+export function receiversOf(counter: ReceiverCounter | null, requests: readonly Request[]): Upkeep | null {
+  if (counter?.hasSubscribers !== true) return null;
+  for (const request of requests) {
+    if (request.kind === 'command') counter.add(request);
+    else if (request.kind === 'transaction') for (const call of request.calls) counter.add(call);
+  }
+  const counts = counter.take();
+  return counts && { kind: 'receivers', counts };
 }
 
 /** Returns expired keys, with an equal quota for each database. */
@@ -65,6 +77,7 @@ export function encodeUpkeep(encoder: BatchEncoder, operation: Upkeep): void {
   if (operation.kind === 'allowance') encoder.addAllowance(operation);
   else if (operation.kind === 'command') encoder.addCommand(operation.args);
   else if (operation.kind === 'databases') encoder.addDatabases(operation.count);
+  else if (operation.kind === 'receivers') encoder.addReceivers(operation.counts);
   else if (operation.kind === 'select') encoder.select(operation.database);
   else if (operation.kind === 'expire') encoder.addExpire(operation.keys);
   else encoder.addEvict(operation.keys, operation.needsTtl);

@@ -43,7 +43,7 @@ import {
   sizeOf,
 } from '../request.ts';
 import type { LockChanges } from '../slot-locks.ts';
-import { allowanceOf, encodeUpkeep, expiredKeys, isExpiry, removalOf } from './upkeep.ts';
+import { allowanceOf, encodeUpkeep, expiredKeys, isExpiry, receiversOf, removalOf } from './upkeep.ts';
 import { WriteSlices } from '../slices/write-slices.ts';
 import { emptyPollsOf } from '../blocking/idle-batches.ts';
 
@@ -315,6 +315,9 @@ export class WriteBatcher {
       upkeep.push(allowanceOf(allowance, eviction.dataLimits()));
     else if (allowance !== null && proposer.isLeading()) admission.dryRun(batch, this.#inFlight);
     if (count !== 0) upkeep.push({ kind: 'databases', count });
+    const receivers =
+      format < FORMAT_OF.scriptReceivers ? null : receiversOf(store.receiverCounter, requests);
+    if (receivers !== null) upkeep.push(receivers);
     // A batch of one huge request is already as large as an entry may be.
     if (batch.bytes <= BATCH_BYTES_MAX) {
       const uses = takeScriptUses(store.replicated);
