@@ -179,6 +179,9 @@ export interface SnapshotStatus {
   /** Whether the last snapshot succeeded. `lastSeconds`: how long it took, or -1 if there was none. */
   readonly lastOk: boolean;
   readonly lastSeconds: number;
+  /** The size of the last snapshot, and of the entries since the start of the last attempt. */
+  readonly lastBytes: number;
+  readonly bytesSince: number;
 }
 
 /** The scheduled backups in this node's target, whichever node has written them. */

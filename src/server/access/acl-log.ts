@@ -55,6 +55,8 @@ export interface AclLogEntry extends DeniedRequest {
 }
 
 export class AclLog {
+  /** Denials since the statistics were reset, including those that have left the log. */
+  readonly totals: Map<DeniedRequest['reason'], number> = new Map();
   readonly #limit: () => string | undefined;
   #entries: AclLogEntry[] = [];
   #nextId = 0;
@@ -71,6 +73,7 @@ export class AclLog {
 
   /** `now`: ms of the monotonic clock. */
   add(denied: DeniedRequest, now: number): void {
+    this.totals.set(denied.reason, (this.totals.get(denied.reason) ?? 0) + 1);
     const object = startOf(denied.object, NAME_BYTES_MAX);
     const user = startOf(denied.user, NAME_BYTES_MAX);
     const same = this.#entries

@@ -244,6 +244,7 @@ describe('INFO', () => {
       aof_last_rewrite_time_sec aof_last_cow_size aof_buffer_length total_connections_received total_commands_processed
       instantaneous_ops_per_sec total_net_input_bytes total_net_output_bytes rejected_connections expired_keys evicted_keys
       keyspace_hits keyspace_misses pubsub_channels latest_fork_usec migrate_cached_sockets active_defrag_hits
+      used_memory_lua used_memory_scripts aof_current_size aof_base_size aof_delayed_fsync rss_overhead_ratio
       connected_slaves master_repl_offset repl_backlog_size used_cpu_sys used_cpu_user cluster_enabled`;
     for (const name of read.split(/\s+/)) expect(`${name} ${found[name]}`).toMatch(/ -?\d+(\.\d+)?$/);
     expect(found).toMatchObject({ os: expect.stringMatching(/^[A-Z]\w+ \S+ \w+$/), redis_mode: 'cluster' });
@@ -303,6 +304,19 @@ describe('INFO', () => {
       proxy0: 'ip=127.0.0.1,port=7002,state=online,offset=8,lag=0',
     });
     expect(await ask('ROLE')).toEqual(['master', 8, []]);
+  });
+
+  test('reports the memory of scripts, and denials until the statistics are reset', async () => {
+    await ask('EVAL', 'return 1', '0');
+    await expect(ask('AUTH', 'nobody', 'wrong')).rejects.toThrow('WRONGPASS');
+    expect(await fields('INFO')).toMatchObject({
+      used_memory_lua: expect.stringMatching(/^[1-9]/),
+      used_memory_scripts: '8',
+      acl_access_denied_auth: '1',
+      acl_access_denied_cmd: '0',
+    });
+    await ask('CONFIG', 'RESETSTAT');
+    expect(await fields('INFO')).toMatchObject({ acl_access_denied_auth: '0' });
   });
 
   test('returns only the requested sections', async () => {

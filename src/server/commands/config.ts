@@ -117,8 +117,10 @@ export const configCommands: readonly LocalCommand[] = [
         differs: ONE_NODE,
         since: '2.0.0',
         complexity: 'O(1)',
-        run({ port: { statistics, engine, memory } }, _args, reply) {
+        run({ port: { statistics, engine, memory, aclLog, users } }, _args, reply) {
           engine.activity.reset();
+          aclLog.totals.clear();
+          users.aclLog.totals.clear();
           memory.evicted = 0;
           engine.store.resetLookups();
           statistics.expiredKeys = 0;

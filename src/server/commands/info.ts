@@ -2,6 +2,7 @@
 import { machine, release, totalmem, type } from 'node:os';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import { countOf } from '../../store/slots/ranges.ts';
+import type { DeniedRequest } from '../access/acl-log.ts';
 import { lockStatistics } from '../locks/lock-statistics.ts';
 import type { NodeStatus } from '../status.ts';
 import type { LocalCommand, PortContext } from './context.ts';
@@ -46,7 +47,8 @@ const NONE = {
   ),
   persistence: zero(
     `current_cow_peak current_cow_size current_cow_size_age current_fork_perc current_save_keys_processed current_save_keys_total
-    rdb_last_cow_size aof_last_cow_size aof_pending_rewrite module_fork_in_progress module_fork_last_cow_size`,
+    rdb_last_cow_size aof_last_cow_size aof_pending_rewrite aof_pending_bio_fsync aof_delayed_fsync
+    module_fork_in_progress module_fork_last_cow_size`,
   ),
   stats: zero(
     `migrate_cached_sockets slave_expires_tracked_keys active_defrag_hits active_defrag_misses active_defrag_key_hits
@@ -60,6 +62,7 @@ function zero(names: string): Fields {
 }
 
 const SYSTEM = `${type()} ${release()} ${machine()}`;
+const BUILD_ID = nodeName(VERSION).slice(0, 16);
 const SYSTEM_BYTES = totalmem();
 /** Holds two names for each node of this process. */
 const hashedNames = new Map<string, string>();
@@ -124,6 +127,7 @@ export function serverFields(port: PortContext, status: NodeStatus, mode: string
     ['kvorum_version', VERSION],
     ['redis_git_sha1', '00000000'],
     ['redis_git_dirty', 0],
+    ['redis_build_id', BUILD_ID],
     ['redis_mode', mode],
     ['os', SYSTEM],
     ['arch_bits', 64],
@@ -188,7 +192,17 @@ function memory(port: PortContext): Fields {
     ['allocator_frag_bytes', active - allocated],
     ['allocator_rss_ratio', (rss / active).toFixed(2)],
     ['allocator_rss_bytes', rss - active],
+    ['rss_overhead_ratio', '1.00'],
+    ['rss_overhead_bytes', 0],
     ...bytes('total_system_memory', SYSTEM_BYTES),
+    // Scripts and functions share one interpreter.
+    ...bytes('used_memory_lua', census.interpreterBytes),
+    ['used_memory_vm_eval', census.interpreterBytes],
+    ['used_memory_vm_functions', 0],
+    ...bytes('used_memory_vm_total', census.interpreterBytes),
+    ['used_memory_scripts_eval', census.scriptBytes],
+    ['used_memory_functions', census.libraryBytes],
+    ...bytes('used_memory_scripts', census.scriptBytes + census.libraryBytes),
     ['number_of_cached_scripts', census.scripts],
     ['number_of_functions', census.functions],
     ['number_of_libraries', census.libraries],
@@ -227,7 +241,7 @@ function human(value: number): string {
 
 /** Redis's RDB file is a snapshot here, and its append-only file is the log. */
 function persistence({ engine }: PortContext, status: NodeStatus): Fields {
-  const { inProgress, taken, lastAt, lastOk, lastSeconds } = engine.snapshots;
+  const { inProgress, taken, lastAt, lastOk, lastSeconds, lastBytes, bytesSince } = engine.snapshots;
   return [
     ['loading', engine.caughtUp ? 0 : 1],
     ['async_loading', 0],
@@ -246,6 +260,8 @@ function persistence({ engine }: PortContext, status: NodeStatus): Fields {
     ['aof_last_bgrewrite_status', lastOk ? 'ok' : 'err'],
     ['aof_rewrites', taken],
     ['aof_last_write_status', status.diskLow ? 'err' : 'ok'],
+    ['aof_current_size', lastBytes + bytesSince],
+    ['aof_base_size', lastBytes],
     ['aof_buffer_length', engine.pendingBytes],
     ...NONE.persistence,
     ['fsync', status.fsync],
@@ -253,7 +269,18 @@ function persistence({ engine }: PortContext, status: NodeStatus): Fields {
   ];
 }
 
-function stats({ statistics, engine, subscriptions, tracking, memory, shards }: PortContext): Fields {
+function stats({
+  statistics,
+  engine,
+  subscriptions,
+  tracking,
+  memory,
+  shards,
+  aclLog,
+  users,
+}: PortContext): Fields {
+  const denials = (reason: DeniedRequest['reason']): number =>
+    (aclLog.totals.get(reason) ?? 0) + (users.aclLog.totals.get(reason) ?? 0);
   const { hits, misses } = engine.store.lookups;
   return [
     ['total_connections_received', statistics.connections],
@@ -285,6 +312,10 @@ function stats({ statistics, engine, subscriptions, tracking, memory, shards }: 
     ...NONE.stats,
     ['unexpected_error_replies', 0],
     ['total_error_replies', engine.activity.errorCount],
+    ['acl_access_denied_auth', denials('auth')],
+    ['acl_access_denied_cmd', denials('command')],
+    ['acl_access_denied_key', denials('key')],
+    ['acl_access_denied_channel', denials('channel')],
     ['cross_slot_requests', shards?.crossSlot.total ?? 0],
   ];
 }

@@ -136,7 +136,12 @@ export class Snapshotter {
   }
 
   get status(): SnapshotStatus {
-    return { ...this.#history, inProgress: this.#taking !== null };
+    return {
+      ...this.#history,
+      inProgress: this.#taking !== null,
+      lastBytes: this.#last.bytes,
+      bytesSince: this.#bytesSince,
+    };
   }
 
   /** Counts an applied entry, which took `ms`. A small one may be padded to a whole block of the log. */

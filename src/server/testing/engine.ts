@@ -190,6 +190,8 @@ export class FakeEngine implements Engine {
     lastAt: 1_700_000_000,
     lastOk: true,
     lastSeconds: -1,
+    lastBytes: 0,
+    bytesSince: 0,
   };
   /** The result of `takeSnapshot` and `transfer`. */
   succeeds = true;

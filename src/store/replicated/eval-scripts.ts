@@ -49,6 +49,11 @@ export class EvalScripts implements StateKind {
     return this.#scripts.size;
   }
 
+  /** The total length of the scripts. */
+  get sourceBytes(): number {
+    return this.#bytes;
+  }
+
   get(sha: string): EvalScript | undefined {
     return this.#scripts.get(sha);
   }

@@ -1,8 +1,14 @@
 /** Instantiates the interpreter. V8 compiles each of its functions when it is first called. */
 import { luaBinary } from './lua-binary.ts';
-import { wasm, type WasmImports, type WasmModule } from './webassembly.ts';
+import { wasm, type WasmImports, type WasmMemory, type WasmModule } from './webassembly.ts';
 
 let compiled: WasmModule | null = null;
+let initialBytes = 0;
+
+/** Returns the interpreter's memory between scripts, for statistics; 0 before the first script. */
+export function idleInterpreterBytes(): number {
+  return initialBytes;
+}
 
 /** A problem of this process, not of the request that needed the interpreter. */
 export class InterpreterUnavailable extends Error {
@@ -18,7 +24,9 @@ export class InterpreterUnavailable extends Error {
 export function instantiate(importsOf: (module: WasmModule) => WasmImports): unknown {
   try {
     compiled ??= new wasm.Module(luaBinary());
-    return new wasm.Instance(compiled, importsOf(compiled)).exports;
+    const { exports } = new wasm.Instance(compiled, importsOf(compiled));
+    initialBytes = (exports as { memory: WasmMemory }).memory.buffer.byteLength;
+    return exports;
   } catch (error) {
     throw new InterpreterUnavailable(error);
   }
