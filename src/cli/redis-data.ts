@@ -19,11 +19,29 @@ export function rejectRedisData(directory: string, file: ConfigFile | undefined)
   if (hasNode(directory)) return;
   const line = file?.values.get('data-dir');
   const subject = line?.text === directory ? line.from : `--data-dir: ${directory}`;
-  for (const [directive, usual] of Object.entries(REDIS_FILES)) {
-    const path = join(directory, file?.ignored.get(directive) || usual);
-    if (existsSync(path))
-      throw new ConfigError(
-        `${subject} has data of Redis, which a node does not load; choose another directory, such as ${join(directory, 'kvorum')}, start the node, and run kvorum import ${path}`,
-      );
-  }
+  const path = redisDataIn(directory, file);
+  if (path !== undefined)
+    throw new ConfigError(
+      `${subject} has data of Redis, which a node does not load; choose another directory, such as ${join(directory, 'kvorum')}, start the node, and run kvorum import ${path}`,
+    );
+}
+
+/**
+ * Without a `dir` line, Redis uses the working directory. This is no error, because the data may lie there to
+ * be imported.
+ */
+export function* redisDataWarnings(directory: string, file: ConfigFile): Generator<string> {
+  if (file.values.has('data-dir') || hasNode(directory)) return;
+  const path = redisDataIn(process.cwd(), file);
+  if (path !== undefined)
+    yield `${file.path}: Redis would load the data in the working directory, but this node starts empty in ${directory}; run kvorum import ${path}`;
+}
+
+function redisDataIn(directory: string, file: ConfigFile | undefined): string | undefined {
+  const paths = Object.entries(REDIS_FILES).map(([name, usual]) =>
+    join(directory, file?.ignored.get(name) || usual),
+  );
+  // With `appendonly`, Redis ignores the snapshot, which may be older.
+  if (file?.ignored.get('appendonly')?.toLowerCase() === 'yes') paths.push(...paths.splice(0, 1));
+  return paths.find((path) => existsSync(path));
 }

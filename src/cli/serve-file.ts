@@ -7,6 +7,7 @@ import { ConfigError } from '../server/config/values.ts';
 import type { Config } from '../server/config/config.ts';
 import { fileWarnings } from '../server/config/file-warnings.ts';
 import { hasNode } from '../server/config/node-directory.ts';
+import { redisDataWarnings } from './redis-data.ts';
 
 /** Throws a {@link ConfigError} if the node must not start with the file. */
 export function acceptFile(
@@ -17,6 +18,7 @@ export function acceptFile(
   const declarations = new Declarations(file, config.password, catalogue);
   if (file.unmet.length > 0 && !hasNode(config.dataDir)) throw new ConfigError(file.unmet.join('\n'));
   for (const warning of [...file.unmet, ...fileWarnings(file, config)]) log.warn(warning);
+  for (const warning of redisDataWarnings(config.dataDir, file)) log.warn(warning);
   if (file.ignored.size > 0)
     log.info(
       `${file.path}: the node stays in the foreground, logs to standard output, and persists every write (fsync ${config.fsync}); these directives have no effect: ${[...file.ignored.keys()].sort().join(', ')}`,
