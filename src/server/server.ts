@@ -818,7 +818,7 @@ class Server {
       followerReads,
       relaxedOrder: this.#config.relaxedOrder,
       clusterEnabled: this.#config.clusterEnabled,
-      hasUsersInFile: this.#config.declarations?.hasUsers === true,
+      fileUsersProblem: () => this.#fileMonitor?.usersProblem(engine.store) ?? null,
       router,
       lockWaits: new LockWaits({
         engine,

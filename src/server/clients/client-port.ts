@@ -98,8 +98,8 @@ export interface ClientPortOptions {
   readonly relaxedOrder?: boolean;
   /** See {@link PortSettings.clusterEnabled}. */
   readonly clusterEnabled?: boolean;
-  /** See {@link PortSettings.hasUsersInFile}. */
-  readonly hasUsersInFile?: boolean;
+  /** See {@link PortSettings.fileUsersProblem}. */
+  readonly fileUsersProblem?: () => string | null;
   readonly logger: Logger;
   /** Called when a client has asked this node to shut down. */
   readonly onShutDown?: () => void;
@@ -156,7 +156,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       unknownOutcome = 'error',
       relaxedOrder = false,
       clusterEnabled = true,
-      hasUsersInFile = false,
+      fileUsersProblem = () => null,
       tls = null,
       bursts = new AcceptBursts(),
     } = options;
@@ -202,7 +202,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       unknownOutcome,
       relaxedOrder,
       clusterEnabled,
-      hasUsersInFile,
+      fileUsersProblem,
     };
     this.statistics = {
       startedAt: this.monotonic(),

@@ -9,7 +9,7 @@
 import { DEFAULT_USER, mergeSelectors, UserRules } from '../../store/acl/rules.ts';
 import type { Catalogue } from '../../store/acl/catalogue.ts';
 import type { Call } from '../../store/command.ts';
-import { settings } from '../../store/replicated/settings.ts';
+import { NOTIFY_SETTING, settings } from '../../store/replicated/settings.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { callOf } from '../../store/table.ts';
 import { Users } from '../access/users.ts';
@@ -62,10 +62,6 @@ export class Declarations {
       this.calls.push(callOf(['CONFIG', 'SET', name, value]));
   }
 
-  get hasUsers(): boolean {
-    return this.#users.size > 0;
-  }
-
   /** Returns the differences in the order in which they must be resolved. */
   differences(store: Store, users: Users): Difference[] {
     return [...this.#settingDifferences(store), ...this.#userDifferences(users)];
@@ -74,9 +70,11 @@ export class Declarations {
   *#settingDifferences(store: Store): Generator<Difference> {
     for (const [name, { initial }] of settings) {
       const declared = this.#settings.get(name)?.value;
-      const isRequiredByShards = name === 'cross-slot-requests' && store.shard.hasOthers;
+      // Applications enable the events that they need when they start, and shards require their setting.
+      const isSetByOthers =
+        name === NOTIFY_SETTING || (name === 'cross-slot-requests' && store.shard.hasOthers);
       const [actual, value] = [store.setting(name), declared ?? initial];
-      if (actual === value || (isRequiredByShards && declared === undefined)) continue;
+      if (actual === value || (isSetByOthers && declared === undefined)) continue;
       const evicts = name === 'maxmemory' && value !== '0' && Number(value) < store.bytes;
       yield {
         kind: 'settings',

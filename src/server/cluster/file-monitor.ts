@@ -31,6 +31,8 @@ export class FileMonitor {
   #watched = new Set<string>();
   #engine: MonitoredEngine | null = null;
   #declarations: Declarations | null = null;
+  /** Stays true when the last user is deleted from the file. */
+  #hasDeclaredUsers = false;
   #ofFile: Omit<FileStatus, 'differences'> = { problem: null, changed: [], digest: null };
   /** `null` when they have to be computed again. */
   #differences: readonly string[] | null = null;
@@ -66,6 +68,18 @@ export class FileMonitor {
     };
   }
 
+  /**
+   * Reads the file again. Returns why its users are not those of the cluster; null if they are, or it has
+   * none.
+   */
+  usersProblem(store: MonitoredEngine['store']): string | null {
+    this.#read();
+    if (this.#ofFile.problem !== null || !this.#hasDeclaredUsers) return this.#ofFile.problem;
+    return (
+      this.#declarations?.differences(store, this.#users).find(({ kind }) => kind === 'users')?.text ?? null
+    );
+  }
+
   stop(): void {
     this.#watch([]);
   }
@@ -82,6 +96,7 @@ export class FileMonitor {
     try {
       const file = readConfigFile(this.#path);
       this.#watch(pathsOf(file));
+      this.#hasDeclaredUsers ||= file.declaresUsers;
       checkValues(file, this.#valuesInEffect);
       this.#declarations = new Declarations(file, this.#config.password, this.#users.catalogue);
       this.#differences = null;

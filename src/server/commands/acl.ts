@@ -3,6 +3,7 @@
  * `access/`). Queries about them wait until this node has applied all previously acknowledged writes. The ACL
  * log is local to this node.
  */
+import { utf8Of } from '../../formats/text.ts';
 import { randomBytes } from 'node:crypto';
 import { CATEGORIES } from '../../store/acl/catalogue.ts';
 import type { Denial } from '../../store/acl/permissions.ts';
@@ -116,17 +117,19 @@ export const aclCommands: readonly LocalCommand[] = [
       {
         ...administrative,
         name: 'load',
-        consistency: 'node',
+        consistency: 'cluster',
+        awaitsLeader: true,
         arity: 2,
         summary:
-          'Loads nothing, because users are in the log; fails if the configuration file declares users.',
+          'Loads nothing, because users are in the log; fails if the configuration file declares other users or rules.',
         differs: NOTHING,
-        complexity: 'O(1)',
+        complexity: 'O(n) in the users and their rules',
         run({ port }, _args, reply) {
           // The operator must not believe that an edit of the file has taken effect.
-          if (port.settings.hasUsersInFile)
+          const problem = port.settings.fileUsersProblem();
+          if (problem !== null)
             rejectWith(
-              'ERR a file sets up only the users of a new cluster; use ACL SETUSER, ACL DELUSER or kvorum apply',
+              `ERR a file sets up only the users of a new cluster; use ACL SETUSER, ACL DELUSER or kvorum apply (${utf8Of(problem)})`,
             );
           reply.ok();
         },

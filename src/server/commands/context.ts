@@ -190,8 +190,8 @@ export interface PortSettings {
   readonly relaxedOrder: boolean;
   /** Whether applications may see that the node is part of a cluster. */
   readonly clusterEnabled: boolean;
-  /** Whether the node's configuration file declares users. */
-  readonly hasUsersInFile: boolean;
+  /** See `FileMonitor.usersProblem`. */
+  readonly fileUsersProblem: () => string | null;
   readonly maxClients: number;
   readonly maxRequestBytes: number;
 }

@@ -44,6 +44,8 @@ export interface Declared {
 
 export interface ConfigFile extends Declared {
   readonly path: string;
+  /** Whether the file has `user` lines or names an ACL file, even an empty one. */
+  readonly declaresUsers: boolean;
   /** By flag. */
   readonly values: ReadonlyMap<string, FileValue>;
   /** The directives without an effect, with their values. */
@@ -116,6 +118,10 @@ class FileReader implements ConfigFile {
       );
     if (this.#problems.length > 0)
       throw new ConfigError(this.#problems.slice(0, PROBLEMS_SHOWN_MAX).join('\n'));
+  }
+
+  get declaresUsers(): boolean {
+    return this.users.size > 0 || (this.#last('aclfile')?.words[0] ?? '') !== '';
   }
 
   #attempt(subject: string, step: () => void): void {

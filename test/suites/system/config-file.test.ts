@@ -192,6 +192,23 @@ test('a stale file undoes nothing after a restart, a join or a restore, and its 
   await expectUnchanged(restored);
 });
 
+test('ACL LOAD succeeds only while the cluster has the users of the ACL file', async () => {
+  const users = fileWith('user guest on >word ~* +@all');
+  const cluster = await startCluster(1, [fileWith(`aclfile ${users}`)]);
+  const node = await cluster.leader();
+  const load = async (): Promise<unknown> => (await send(node, ...lines('SET a 1', 'ACL LOAD')))[1];
+  expect(await load()).toBe('OK');
+  writeFileSync(users, 'mistake');
+  expect(await load()).toContain('must begin with');
+  writeFileSync(users, '');
+  expect(await load()).toContain('guest is only in the cluster');
+  await cluster.restart(node);
+  await cluster.leader();
+  expect(await load()).toContain('guest is only in the cluster');
+  await call(node, 'ACL', 'DELUSER', 'guest');
+  expect(await load()).toBe('OK');
+});
+
 test('a new shard takes the users of the first, whatever its own file declares', async () => {
   const [main, added] = await Promise.all([
     startCluster(1, [fileWith(DECLARED)]),
