@@ -115,6 +115,8 @@ import { moveBlocksTo } from '../store/types/block.ts';
 import { meter } from '../store/base/meter.ts';
 import { type HostPort, httpUrlOf } from './addresses.ts';
 import { HEADROOM_BYTES } from '../memory/headroom.ts';
+import { LimitLog } from './activity/limit-log.ts';
+import { reportLimits } from './http/limit-report.ts';
 
 /** The one replicated log of this release. */
 const GROUP = asGroupId('main');
@@ -193,6 +195,7 @@ class Server {
   readonly #config: NodeConfig;
   readonly #onFatal: (error: unknown) => void;
   readonly #logger: Logger;
+  readonly #limits: LimitLog;
   readonly #guard: Guard;
   readonly #users: Users;
   readonly #http: FastifyInstance;
@@ -216,7 +219,7 @@ class Server {
   readonly #replyStreams = new ReplyStreams({
     clock: systemClock,
     memory: this.#clientMemory,
-    warn: (message) => this.#logger.warn(message),
+    onLimit: (hit) => this.#limits.add(hit, {}),
   });
   readonly #openResponses = new OpenResponses();
   #stage: Stage = { name: 'starting' };
@@ -248,6 +251,7 @@ class Server {
     this.#config = config;
     this.#onFatal = onFatal;
     this.#logger = newLogger(config, this.#console.timeline.logged);
+    this.#limits = new LimitLog(systemClock, this.#logger);
     this.#guard = new Guard(config.clusterSecret);
     this.#users = new Users(config.password, catalogue);
     this.#fileMonitor = config.file && new FileMonitor(config.file, config, this.#users, this.#logger);
@@ -561,18 +565,19 @@ class Server {
     const waiting = (): string => waitingFor(this.#stage);
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
     const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
-    paceRequests(this.#http, this.#clientMemory);
+    paceRequests(this.#http, this.#clientMemory, this.#limits);
     trackClientWaits(this.#http, this.#interruptions);
-    limitConnections(this.#http, connectionsMax, this.#clientMemory);
+    limitConnections(this.#http, connectionsMax, this.#clientMemory, this.#limits);
     deferDuringBursts(this.#http, this.#bursts);
     const longResponses = new LongResponses(
-      countRequests(this.#http, this.#clientMemory),
+      countRequests(this.#http, this.#clientMemory, this.#limits),
       this.#clientMemory.max,
     );
     addHttpRules(this.#http);
     this.#openResponses.track(this.#http);
     const tls = this.#tls;
     if (tls !== null) addGate(this.#http, { tls, users: this.#users, guard: secretGuard });
+    reportLimits(this.#http, this.#limits, { users: this.#users, tls });
     addAudit(this.#http, { users: this.#users, tls, hasSecret: clusterSecret !== null });
     if (clusterSecret === null) rejectWebPages(this.#http);
     addOpenApi(this.#http);
@@ -669,7 +674,12 @@ class Server {
       waiting,
       rpcBytesMax: 2 * forwardedBytesMax(maxRequestBytes),
     });
-    addDoctorRoute(this.#http, membership, { config: this.#config, tls, backups: this.#backups });
+    addDoctorRoute(this.#http, membership, {
+      config: this.#config,
+      tls,
+      backups: this.#backups,
+      limits: this.#limits,
+    });
     this.#console.addRoutes(this.#http, {
       ...forUsers,
       turns: longResponses.turns,
@@ -804,6 +814,7 @@ class Server {
           `${maxClients}; let the process open more files (ulimit -n, LimitNOFILE of systemd) or specify a lower number`,
       );
     this.#port = new ClientPort({
+      limits: this.#limits,
       bursts: this.#bursts,
       interruptions: this.#interruptions,
       engine,

@@ -42,7 +42,6 @@ const CONVERSION_BYTES: number = 64 * 1024;
 /** The most arguments of a `short` call that is committed at its first change. */
 const SHORT_ARGUMENTS_MAX = 16;
 
-/** The last words of every error reply to a request that needs more memory than its budget. */
 const LARGER_MEMORY = 'a larger --memory.';
 const RAISE_LIMIT = `or raise ${REQUEST_LIMIT_SETTING}.`;
 const REMEDY = `Do less in one request, delete keys, or give the nodes ${LARGER_MEMORY}`;
@@ -341,15 +340,10 @@ function needsMore(bytes: number): string {
   return `OOM the request needs more than the ${bytes} bytes of memory that are free for it`;
 }
 
-/** Whether this is the error reply to a request that needed more memory than its budget. */
-export function isOverBudget(error: string): boolean {
-  return error.startsWith('OOM ') && error.endsWith(LARGER_MEMORY);
-}
-
 /**
  * Returns the error reply to an aborted request, after reporting it to the host if a step limit is the cause.
  */
 export function reportStop(reason: StopReason, error: string): string {
-  if (reason === 'work' || reason === 'steps') meter.onStepLimit(error);
+  if (reason === 'work' || reason === 'steps') meter.onStepLimit();
   return error;
 }

@@ -4,10 +4,10 @@ import {
   UNDELAYED_FAILURES,
   DELAY_MS_MAX,
   FORGOTTEN_MS,
-  LOG_EVERY_MS,
   DenialLogger,
 } from './denial-logger.ts';
 import { ManualClock } from '../testing/clock.ts';
+import { LOG_EVERY_MS } from '../log-throttle.ts';
 
 let clock: ManualClock;
 let denialLogger: DenialLogger;

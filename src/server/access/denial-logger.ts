@@ -7,6 +7,7 @@
  */
 import { LruTable } from '../../store/base/lru-table.ts';
 import type { Clock } from '../clock.ts';
+import { LogThrottle } from '../log-throttle.ts';
 
 /** Number of wrong passwords per address that are replied to without delay. */
 export const UNDELAYED_FAILURES = 10;
@@ -17,8 +18,6 @@ export const DELAY_MS_MAX = 2_000;
 export const FORGOTTEN_MS = 60_000;
 /** Maximum addresses tracked; the one whose last wrong password is oldest is evicted first. */
 export const ADDRESSES_MAX = 1_000;
-/** The shortest time between two lines in the log. */
-export const LOG_EVERY_MS = 10_000;
 
 interface Logger {
   warn(fields: object, text: string): void;
@@ -32,13 +31,12 @@ export class DenialLogger {
     Infinity,
   );
   #logger: Logger | null = null;
-  #unlogged = 0;
   #last = { address: '', what: '' };
-  /** Whether a line was written within the last {@link LOG_EVERY_MS}. */
-  #isThrottled = false;
+  readonly #throttle: LogThrottle;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.#throttle = new LogThrottle(clock, (count) => this.#write(count));
   }
 
   /** Sets the logger. Earlier denials are not logged. */
@@ -51,9 +49,8 @@ export class DenialLogger {
    * already be quoted.
    */
   note(address: string, what: string): void {
-    this.#unlogged += 1;
     this.#last = { address, what };
-    if (!this.#isThrottled) this.#flush();
+    this.#throttle.add();
   }
 
   /** Records a wrong password. Returns the delay of its reply in ms. */
@@ -70,14 +67,9 @@ export class DenialLogger {
     return Math.min(DELAY_MS_MAX, Math.max(0, count - UNDELAYED_FAILURES) * STEP_MS);
   }
 
-  #flush(): void {
-    this.#isThrottled = this.#unlogged > 0;
-    if (!this.#isThrottled) return;
+  #write(refused: number): void {
     const { address, what } = this.#last;
-    const refused = this.#unlogged;
-    this.#unlogged = 0;
     const others = refused === 1 ? '' : `; ${refused} denials since the last such line`;
     this.#logger?.warn({ address, refused }, `refused: ${what}${others}`);
-    this.#clock.after(LOG_EVERY_MS, () => this.#flush());
   }
 }

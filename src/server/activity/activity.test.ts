@@ -51,7 +51,7 @@ test('a transaction of many fast commands that stalls the node is logged and cou
       ms: 600,
     },
   ]);
-  expect(activity.stalls).toMatchObject({ count: 1, seconds: 0.6, stoppedRequests: 0 });
+  expect(activity).toMatchObject({ stalls: { count: 1, seconds: 0.6 }, stoppedRequests: 0 });
   expect(activity.slowLog.entries).toMatchObject([{ args: ['EXEC', '(600 LREM)'], microseconds: 600_000 }]);
 });
 

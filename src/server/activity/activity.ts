@@ -104,6 +104,8 @@ export class Activity {
     apply: new Durations(),
     readRound: new Durations(),
   };
+  /** Requests that this node ran for a client, and stopped at a step limit. Never reset. */
+  stoppedRequests = 0;
   /** Called before CONFIG RESETSTAT resets any statistics of this node. */
   beforeReset: (() => void) | null = null;
   /** Set while a sample is being taken. */
@@ -134,8 +136,8 @@ export class Activity {
 
   /** When the running transaction began; null outside of one. */
   #transactionAt: number | null = null;
-  /** The error reply of the running request, if it was stopped at a step limit. */
-  #stopError: string | null = null;
+  /** Whether the running request was stopped at a step limit, which puts it into SLOWLOG. */
+  #isStopped = false;
 
   constructor(clock: CpuClock & Pick<Clock, 'wall'>, logger: Pick<Logger, 'info' | 'warn'> | null = null) {
     this.#clock = clock;
@@ -216,7 +218,7 @@ export class Activity {
       this.#errorsSeen = this.#errorCount;
       ran.failed += 1;
     }
-    if (ran.quick && !this.#exact && this.#stopError === null) {
+    if (ran.quick && !this.#exact && !this.#isStopped) {
       this.#run.push(ran);
       if (this.#run.length === RUN_MAX) this.#endRun();
       return;
@@ -233,10 +235,11 @@ export class Activity {
       this.#clockReadAt = this.#clock.monotonic();
     }
     const ms = microseconds / 1000;
-    const isReported = this.#transactionAt === null && (ms >= STALL_MS || this.#stopError !== null);
+    const isReported = this.#transactionAt === null && (ms >= STALL_MS || this.#isStopped);
     if (isReported) {
-      this.stalls.addRequest(ran.name.toUpperCase(), caller, ms, this.#stopError);
-      this.#stopError = null;
+      this.stalls.addRequest(ran.name.toUpperCase(), caller, ms);
+      if (this.#isStopped) this.stoppedRequests += 1;
+      this.#isStopped = false;
     }
     if (this.#slowerThan >= 0 && (isReported || microseconds >= this.#slowerThan) && ran.logged)
       this.slowLog.add(Math.round(microseconds), args, caller, this.#seconds());
@@ -256,23 +259,24 @@ export class Activity {
     const startedAt = this.#transactionAt ?? this.#clockReadAt;
     this.#transactionAt = null;
     // The command that was stopped has not been timed.
-    if (this.#stopError !== null) this.#clockReadAt = this.#clock.monotonic();
-    this.reportTransaction(calls, caller, this.#clockReadAt - startedAt, this.#stopError);
-    this.#stopError = null;
+    if (this.#isStopped) this.#clockReadAt = this.#clock.monotonic();
+    this.reportTransaction(calls, caller, this.#clockReadAt - startedAt, this.#isStopped);
+    this.#isStopped = false;
   }
 
-  /** Reports a transaction if it has stalled this node, or was stopped with `error`. */
-  reportTransaction(calls: readonly NamedCall[], caller: Caller, ms: number, error: string | null): void {
-    if (ms < STALL_MS && error === null) return;
+  /** Reports a transaction if it has stalled this node, or was stopped at a step limit. */
+  reportTransaction(calls: readonly NamedCall[], caller: Caller, ms: number, isStopped: boolean): void {
+    if (ms < STALL_MS && !isStopped) return;
+    if (isStopped) this.stoppedRequests += 1;
     const summary = summaryOf(calls);
-    this.stalls.addRequest(`EXEC ${summary}`, caller, ms, error);
+    this.stalls.addRequest(`EXEC ${summary}`, caller, ms);
     if (this.#slowerThan >= 0)
       this.slowLog.add(Math.round(ms * 1000), ['EXEC', summary], caller, this.#seconds());
   }
 
   /** Called when the store stops a request at a step limit. */
-  readonly stopped = (error: string): void => {
-    if (this.#isRunning) this.#stopError = error;
+  readonly stopped = (): void => {
+    if (this.#isRunning) this.#isStopped = true;
   };
 
   /** Called when the running command continues as another command. Only that other command is counted. */
@@ -283,7 +287,7 @@ export class Activity {
   /** Call after the last command. */
   end(): void {
     this.#isRunning = false;
-    this.#stopError = null;
+    this.#isStopped = false;
     if (this.#run.length > 0) this.#endRun();
   }
 

@@ -3,8 +3,7 @@
  * produces one, whichever part of this node or of its leader rejected the request.
  */
 import { type ErrorReply, ERRORS, matcherOf, REJECTION_REASONS, type RejectionReason } from '../errors.ts';
-import { isOverBudget } from '../../store/budget.ts';
-import { ENTRY_FULL, ENTRY_FULL_NOT_APPLIED } from '../../store/script-budget.ts';
+import { limitOf } from './limits.ts';
 
 /**
  * Most errors are identified by their row in the table of errors, not by their code alone: reasons share
@@ -19,8 +18,9 @@ function reasonOf(code: string, text: string): RejectionReason | null {
   // The errors of ACLs and of the store have no rows.
   if (code === 'WRONGPASS') return 'unauthenticated';
   if (code === 'NOPERM') return 'forbidden';
-  if (text === ENTRY_FULL || text === ENTRY_FULL_NOT_APPLIED) return 'busy';
-  return isOverBudget(text) ? 'memory_full' : null;
+  if (code !== 'BUSY' && code !== 'OOM') return null;
+  if (limitOf(text) === null) return null;
+  return code === 'BUSY' ? 'busy' : 'memory_full';
 }
 
 export class RejectionCounts {

@@ -1,12 +1,10 @@
-/** Logs and counts the requests that block this node for a long time, or are stopped at a step limit. */
+/** Logs and counts the requests that block this node for a long time. */
 import type { Logger } from 'pino';
 import { startOf } from '../resp/start-of.ts';
 import { type CpuClock, CpuMonitor } from './cpu-monitor.ts';
 
 /** A request or entry that runs for this long is a stall. */
 export const STALL_MS: number = 500;
-/** With a low limit, requests can be stopped thousands of times a second. */
-const STOPPED_LOG_MS = 1000;
 const NAME_BYTES_MAX = 128;
 /** V8 reports a collection only after its end, which may come this long after the stall that it caused. */
 const COLLECTION_REPORT_MS = 2000;
@@ -31,13 +29,9 @@ export class Stalls {
   /** Number and total duration of the stalls. */
   count = 0;
   seconds = 0;
-  stoppedRequests = 0;
   readonly cpu: CpuMonitor;
   readonly #clock: CpuClock;
   readonly #logger: Pick<Logger, 'warn'> | null;
-  #stoppedLoggedAt = Number.NEGATIVE_INFINITY;
-  /** Stopped requests since the last one that was logged. */
-  #unlogged = 0;
   #lastStallAt = Number.NEGATIVE_INFINITY;
 
   constructor(clock: CpuClock, logger: Pick<Logger, 'warn'> | null) {
@@ -60,25 +54,14 @@ export class Stalls {
       );
   }
 
-  /**
-   * Records a request that stalled this node or was stopped. `command` has no arguments, because they are
-   * users' data. `error`: the reply if the request was stopped.
-   */
-  addRequest(command: string, caller: Caller, ms: number, error: string | null): void {
-    const now = this.#clock.monotonic();
-    if (error !== null) this.stoppedRequests += 1;
-    if (ms >= STALL_MS) this.#count(ms);
-    else if (now - this.#stoppedLoggedAt < STOPPED_LOG_MS) return void (this.#unlogged += 1);
-    else this.#stoppedLoggedAt = now;
+  /** Records a request if it stalled this node. `command` has no arguments, because they are users' data. */
+  addRequest(command: string, caller: Caller, ms: number): void {
+    if (ms < STALL_MS) return;
+    this.#count(ms);
     const { remoteAddress: address = '', name = '', userName: user = '' } = caller;
-    const others =
-      error === null || this.#unlogged === 0 ? '' : ` (and ${this.#unlogged} more since the last message)`;
-    if (error !== null) this.#unlogged = 0;
     this.#logger?.warn(
       { topic: 'stall', command, address, name: startOf(name, NAME_BYTES_MAX), user, ms: Math.round(ms) },
-      error === null
-        ? this.#describe(command, ms, 'SLOWLOG GET shows the arguments')
-        : `${command} was stopped after ${Math.round(ms)} ms${others}: ${error}`,
+      this.#describe(command, ms, 'SLOWLOG GET shows the arguments'),
     );
   }
 

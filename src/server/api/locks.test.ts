@@ -20,6 +20,7 @@ import { until } from '../testing/until.ts';
 import { LAZY_SCHEMAS } from '../validation.ts';
 import { Api } from './api.ts';
 import { hideKey } from './url.ts';
+import { LimitLog } from '../activity/limit-log.ts';
 
 test.for([
   { limit: 'connections', connections: 8, bytes: Infinity },
@@ -36,8 +37,9 @@ test.for([
   memory.unusedByData = () => 4 * bytes;
   const app = fastify({ rewriteUrl: hideKey, schemaController: LAZY_SCHEMAS, forceCloseConnections: true });
   onTestFinished(() => app.close());
-  limitConnections(app, connections, memory);
-  const longResponses = new LongResponses(countRequests(app, memory), bytes);
+  const limits = new LimitLog(systemClock, app.log);
+  limitConnections(app, connections, memory, limits);
+  const longResponses = new LongResponses(countRequests(app, memory, limits), bytes);
   addHttpRules(app);
   const options = {
     users,

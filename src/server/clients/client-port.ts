@@ -49,6 +49,8 @@ import { portFor } from '../status.ts';
 import { Listener } from '../tls/listener.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
+import { LimitLog } from '../activity/limit-log.ts';
+import { remoteAddressOf } from '../sockets/remote-address.ts';
 
 /** Subscriptions of a closed connection that are removed at a time, which takes about 10 ms. */
 const SUBSCRIPTIONS_PER_TURN = 10_000;
@@ -101,6 +103,8 @@ export interface ClientPortOptions {
   /** See {@link PortSettings.fileUsersProblem}. */
   readonly fileUsersProblem?: () => string | null;
   readonly logger: Logger;
+  /** Shared with the HTTP port. */
+  readonly limits?: LimitLog;
   /** Called when a client has asked this node to shut down. */
   readonly onShutDown?: () => void;
 }
@@ -119,6 +123,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly tracking: Tracking;
   readonly commands: CommandTable = commandTable;
   readonly users: Users;
+  readonly limits: LimitLog;
   readonly aclLog: AclLog;
   readonly memory: ClientMemory;
   readonly statistics: PortStatistics;
@@ -174,6 +179,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.copies = options.copies ?? (() => null);
     this.users = users;
     this.memory = options.memory ?? new ClientMemory();
+    this.limits = options.limits ?? new LimitLog(systemClock, options.logger);
     this.aclLog = new AclLog(() => engine.store.setting(ACL_LOG_SETTING));
     this.proxy = options.proxy;
     this.router = options.router;
@@ -577,9 +583,11 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     if (count >= this.settings.maxClients || !this.memory.admitsConnection(count)) {
       const error = count >= this.settings.maxClients ? ERRORS.maxClients : ERRORS.noMemoryForConnection;
       this.statistics.rejectedConnections += 1;
+      const text = errorText(error, { count });
+      this.limits.addError(text, { remoteAddress: remoteAddressOf(socket) });
       // Nothing is read from the socket, so that a rejected client uses no further resources.
       socket.on('error', () => {});
-      socket.end(`-${errorText(error, { count })}\r\n`, () => socket.destroy());
+      socket.end(`-${text}\r\n`, () => socket.destroy());
       return false;
     }
     keepAlive(socket, KEEPALIVE_SECONDS * 1000);

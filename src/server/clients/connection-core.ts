@@ -10,6 +10,7 @@ import type { LocalSlices } from './local-slices.ts';
 import type { Totals } from './totals.ts';
 import type { Transaction } from './transaction.ts';
 import type { Outcome } from '../engine/outcome.ts';
+import type { LimitReport } from './limit-report.ts';
 
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner<C> extends PortContext {
@@ -39,6 +40,7 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   readonly port: ConnectionOwner<this>;
   /** With `readsHere`, this makes the connection a `RoutingMode`. */
   readonly proxy: boolean;
+  readonly limitReport: LimitReport;
   readonly writer: RespWriter;
   readonly pushes: PushQueue;
   readonly backPressure: BackPressure;

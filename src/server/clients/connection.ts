@@ -60,6 +60,9 @@ import { type Figures, NO_FIGURES } from './totals.ts';
 import { Transaction } from './transaction.ts';
 import { WriteNumbers } from './write-numbers.ts';
 import { allocating } from '../../memory/garbage.ts';
+import type { LimitCause } from '../activity/limits.ts';
+import { LimitReport } from './limit-report.ts';
+import { remoteAddressOf } from '../sockets/remote-address.ts';
 
 /**
  * Limit on the bytes of messages that a subscriber has not read. Beyond it the subscriber is disconnected,
@@ -106,6 +109,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   heldUntil = 0;
 
   readonly writer: RespWriter;
+  readonly limitReport: LimitReport;
   readonly pushes: PushQueue;
   readonly backPressure: BackPressure;
   readonly pipeline: Pipeline = new Pipeline(this);
@@ -150,12 +154,15 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.port = port;
     this.#socket = socket;
     this.#output = new Output(socket);
-    this.writer = new RespWriter(OUTPUT_BYTES_MAX, port.engine.activity.errored, () =>
-      port.memory.count(this),
-    );
+    this.limitReport = new LimitReport(port.limits, this);
+    const onError = (text: string): void => {
+      port.engine.activity.errored(text);
+      this.limitReport.onError(text);
+    };
+    this.writer = new RespWriter(OUTPUT_BYTES_MAX, onError, () => port.memory.count(this));
     this.pushes = new PushQueue(port.engine.store, this.writer);
     this.id = id;
-    this.remoteAddress = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
+    this.remoteAddress = remoteAddressOf(socket);
     this.localAddress = `${socket.localAddress ?? '?'}:${socket.localPort ?? 0}`;
     this.secure = 'encrypted' in socket;
     this.connectedAt = port.monotonic();
@@ -230,9 +237,11 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       default:
         outcome satisfies never;
     }
+    this.limitReport.endReply(request);
   }
 
   endPending(): void {
+    this.limitReport.endReply();
     this.pipeline.countCompleted();
     this.onOutcome();
   }
@@ -452,6 +461,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     if (this.port.subscriptions.size !== size) this.backPressure.onSubscriptionsChanged();
     activity.ran(args, this.identity);
     activity.end();
+    if (!inTransaction) this.limitReport.endReply(command.name);
     this.port.localSlices.spend(this, this.port.monotonic() - startedAt);
   }
 
@@ -593,7 +603,21 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   evict(message: string): void {
+    this.#closeAtLimit('client_memory', message);
+  }
+
+  abort(message: string): void {
     this.port.warn(this, message);
+    this.#discard();
+  }
+
+  #closeAtLimit(cause: LimitCause, detail: string): void {
+    this.port.limits.add({ cause, detail }, this);
+    this.#discard();
+  }
+
+  /** Closes the connection, and frees its output immediately. */
+  #discard(): void {
     this.closed = true;
     this.pushes.drop();
     this.writer.drop();
@@ -737,7 +761,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   #closeSlowSubscriber(): void {
-    this.evict(`more than ${UNSENT_MESSAGES_MAX} bytes of messages are unread: closed`);
+    this.#closeAtLimit(
+      'unread_output',
+      `more than ${UNSENT_MESSAGES_MAX} bytes of messages are unread: closed`,
+    );
   }
 
   /**
@@ -750,8 +777,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       return;
     }
     if (writer.overflowed || this.outputBytes > OUTPUT_BYTES_MAX) {
-      this.port.warn(this, `more than ${OUTPUT_BYTES_MAX} bytes of replies are unread: closed`);
-      this.destroy();
+      this.#closeAtLimit(
+        'unread_output',
+        `more than ${OUTPUT_BYTES_MAX} bytes of replies are unread: closed`,
+      );
       return;
     }
     if (writer.length === 0 || (!all && (backPressure.draining || backPressure.awaitsReport))) return;

@@ -49,7 +49,7 @@ test('the local commands of a transaction stop at the step limit', async () => {
   await client.expect('+OK', '+QUEUED', '+QUEUED', '+QUEUED', '*3', '$-1', '$-1');
   expect(await client.through('\r\n')).toEqual(stopped);
   await client.expect('$-1');
-  expect(port.engine.activity.stalls.stoppedRequests).toBe(1);
+  expect(port.engine.activity.stoppedRequests).toBe(1);
 });
 
 test('the subscriptions of a closed connection are removed over several turns', async () => {

@@ -165,7 +165,7 @@ function limitedRunner(connection: DispatchContext, calls: readonly NodeCall[]):
     const callMs = port.monotonic() - startedAt;
     ms += callMs;
     meter.progress(callMs * STEPS_PER_MS);
-    if (call === calls.at(-1)) port.engine.activity.reportTransaction(calls, connection, ms, error);
+    if (call === calls.at(-1)) port.engine.activity.reportTransaction(calls, connection, ms, error !== null);
   };
 }
 

@@ -9,7 +9,7 @@
  * - A command that acts on this node waits until all earlier requests have their replies.
  */
 import { keysOf } from '../../store/command.ts';
-import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import type { ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { type NotRun, type Outcome, writeCopiedReply } from '../engine/outcome.ts';
 import {
@@ -109,7 +109,7 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     const connection = this.#connection;
     // MONITOR gets a command before it has run, but must show the client's own after its reply.
     if (connection.pushes.hasReady && !connection.monitors) connection.pushes.write();
-    return this.isMuted ? noReply : connection.writer;
+    return this.isMuted ? connection.limitReport.mutedReply : connection.writer;
   }
 
   /** Returns the memory of the parsed requests. The count restarts when all of them are complete. */
@@ -175,7 +175,10 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   }
 
   respondWithError(text: string): void {
-    this.respond((reply) => reply.error(text));
+    this.respond((reply) => {
+      reply.error(text);
+      this.#connection.limitReport.endReply();
+    });
   }
 
   /**

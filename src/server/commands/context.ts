@@ -19,6 +19,7 @@ import type { Interruptions } from '../abandonment/interruptions.ts';
 import type { Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';
+import type { LimitLog } from '../activity/limit-log.ts';
 
 /** One client connection. */
 export interface ClientConnection extends Subscriber {
@@ -112,7 +113,7 @@ export interface ClientConnection extends Subscriber {
   /** Sends raw bytes while a reply is deferred with `later`. Resolves when the socket has accepted them. */
   send(bytes: Uint8Array): Promise<void>;
   /** Logs the message, and closes the connection immediately. */
-  evict(message: string): void;
+  abort(message: string): void;
   /** Closes the connection immediately, even with pending requests. */
   destroy(): void;
   /** Accepts no more requests, and closes the connection once the replies so far are sent. */
@@ -148,6 +149,7 @@ export interface PortContext {
   readonly copies: () => Copies | null;
   readonly commands: CommandTable;
   readonly users: Users;
+  readonly limits: LimitLog;
   /** The requests that this node has denied. */
   readonly aclLog: AclLog;
   /** The subscribers of this node. */

@@ -113,7 +113,7 @@ async function send(
     connection.quit();
   } catch (error) {
     if (error instanceof CopyRejected) return (reply) => reply.error(`${error.code} ${error.message}`);
-    connection.evict(`SYNC did not complete: ${messageOf(error)}`);
+    connection.abort(`SYNC did not complete: ${messageOf(error)}`);
   }
   return () => {};
 }

@@ -31,12 +31,12 @@ test('a sample covers only the time since the last one, also after CONFIG RESETS
 test('continuous rejections keep the history bounded, and are summarized in few events', () => {
   const { activity, timeline, history, sample } = node();
   for (let round = 0; round < 2 * SAMPLES_MAX; round += 1) {
-    activity.errored(errorText(ERRORS.outOfMemory));
+    activity.errored(errorText(ERRORS.clusterDown));
     sample();
   }
   expect(history.samples).toHaveLength(SAMPLES_MAX);
   expect(timeline.events).toHaveLength(20);
-  expect(timeline.events.at(-1)?.message).toBe('15 requests rejected: a memory limit was reached');
+  expect(timeline.events.at(-1)?.message).toBe('15 requests rejected: there was no leader');
 });
 
 test('a flood of long log lines does not evict an election from the timeline', () => {

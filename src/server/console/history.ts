@@ -16,12 +16,9 @@ const REJECTIONS_EVERY_MS = 30_000;
 
 /**
  * The rejection reasons (see `../errors.ts`) that appear as events in the console's timeline.
- * Permission denials are left out because they are logged already.
+ * Limits and permission denials are left out because they are logged already.
  */
 const REASONS: Readonly<Record<string, string>> = {
-  memory_full: 'a memory limit was reached',
-  disk_full: 'the disk is full',
-  busy: 'too many requests were waiting',
   no_leader: 'there was no leader',
   not_ready: 'this node was not ready',
 };

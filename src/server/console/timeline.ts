@@ -1,6 +1,7 @@
 /** The latest events of this node, taken from its log lines. */
 import { AUDIT_TOPIC, type LogRecord } from '../log-text.ts';
 import type { TimelineEvent } from './views.ts';
+import { LIMIT_TOPIC } from '../activity/limit-log.ts';
 
 /** Each kind has its own bound, so that a flood of rejections can't evict an election. */
 export const EVENTS_PER_KIND_MAX = 50;
@@ -42,7 +43,7 @@ export class Timeline {
 function kindOf(fields: LogRecord): TimelineEvent['kind'] {
   if (fields['topic'] === AUDIT_TOPIC) return 'audit';
   if ('alarm' in fields) return 'alarm';
-  if ('refused' in fields) return 'refusal';
+  if ('refused' in fields || fields['topic'] === LIMIT_TOPIC) return 'refusal';
   if (fields['topic'] === 'stall') return 'stall';
   if ('leader' in fields || fields['topic'] === 'leadership') return 'election';
   if ('voters' in fields || 'peer' in fields) return 'member';

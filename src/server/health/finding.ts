@@ -16,6 +16,7 @@ export interface Finding {
     | 'slots'
     | 'migrations'
     | 'transactions'
+    | 'limits'
     | 'alarms';
   readonly level: 'ok' | 'warning' | 'error';
   readonly message: string;

@@ -4,6 +4,8 @@ import fastify, { type FastifyInstance } from 'fastify';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { ClientMemory } from '../client-memory.ts';
 import { limitConnections } from './connections.ts';
+import { LimitLog } from '../activity/limit-log.ts';
+import { systemClock } from '../clock.ts';
 
 const MAX = 3;
 
@@ -19,7 +21,7 @@ beforeEach(async () => {
   slowRequests = 0;
   const stream = { write: (line: string) => void warnings.push((JSON.parse(line) as { msg: string }).msg) };
   app = fastify({ logger: { level: 'warn', stream }, forceCloseConnections: true });
-  limitConnections(app, MAX, new ClientMemory());
+  limitConnections(app, MAX, new ClientMemory(), new LimitLog(systemClock, app.log));
   const released = new Promise<void>((resolve) => (release = resolve));
   app.get('/health', () => 'ok');
   app.get('/raft/ask', () => 'ok');
@@ -78,7 +80,7 @@ test('idle client connections are closed for new ones, and those of nodes stay o
   expect(leaked.at(-1)!.destroyed).toBe(false);
   expect(await ask(node, '/raft/ask')).toBe(200);
   expect(warnings).toHaveLength(1);
-  expect(warnings[0]).toMatch(/^the HTTP port has files for 3 connections .* and 4 are from 127\.0\.0\.1:/);
+  expect(warnings[0]).toMatch(/^the HTTP port has too many connections \(it has files for 3, /);
 });
 
 test('a client that only pretends to be a node is not exempt from the limit', async () => {

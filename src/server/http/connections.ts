@@ -8,12 +8,13 @@ import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type ClientMemory, CONNECTION_BYTES } from '../client-memory.ts';
 import { fail } from '../http-failure.ts';
+import type { LimitLog } from '../activity/limit-log.ts';
+import { remoteAddressOf } from '../sockets/remote-address.ts';
 
 /** Prefix of the routes between nodes. */
 export const NODE_PATH = '/raft/';
 /** Watchers, and requests that wait for a lock. */
 const LONG_LIVED = /^\/v1\/(?:watch|locks\/.*[?&]wait=)/;
-const LOG_EVERY_MS = 60_000;
 
 interface Use {
   /** Requests in flight. */
@@ -23,8 +24,13 @@ interface Use {
 }
 
 /** `max`: connections of clients that are not nodes. Call before the routes are added. */
-export function limitConnections(app: FastifyInstance, max: number, memory: ClientMemory): void {
-  const connections = new HttpConnections(max, memory, (message) => app.log.warn(message));
+export function limitConnections(
+  app: FastifyInstance,
+  max: number,
+  memory: ClientMemory,
+  limits: LimitLog,
+): void {
+  const connections = new HttpConnections(max, memory, limits);
   app.server.on('connection', (socket: Socket) => connections.add(socket));
   app.addHook('onRequest', (request, reply, next) => {
     const { socket } = request.raw;
@@ -52,17 +58,16 @@ class HttpConnections {
   longLived = 0;
   readonly #max: number;
   readonly #memory: ClientMemory;
-  readonly #warn: (message: string) => void;
+  readonly #limits: LimitLog;
   /** In order of last use. */
   readonly #uses = new Map<Socket, Use>();
   /** Number of connections that nodes have. */
   #nodes = 0;
-  #warnedAt = -Infinity;
 
-  constructor(max: number, memory: ClientMemory, warn: (message: string) => void) {
+  constructor(max: number, memory: ClientMemory, limits: LimitLog) {
     this.#memory = memory;
     this.#max = max;
-    this.#warn = warn;
+    this.#limits = limits;
   }
 
   add(socket: Socket): void {
@@ -113,32 +118,15 @@ class HttpConnections {
   #evictIdle(newest: Socket): boolean {
     const clients = this.#uses.size - this.#nodes;
     if (clients <= this.#max && this.#memory.admitsConnection(clients - this.longLived - 1)) return true;
-    this.#warnAboutLimit(clients);
     for (const [socket, { requests, byNode }] of this.#uses) {
       if (requests > 0 || byNode || socket === newest) continue;
+      const room = clients > this.#max ? `files for ${this.#max}` : `memory for ${clients - 1}`;
+      const detail = `it has ${room}, so the one that was idle longest is closed`;
+      this.#limits.add({ cause: 'http_connections', detail }, { remoteAddress: remoteAddressOf(socket) });
       this.#forget(socket);
       socket.destroy();
       return true;
     }
     return false;
-  }
-
-  /** Logs which client has the most connections. */
-  #warnAboutLimit(clients: number): void {
-    const now = performance.now();
-    if (now - this.#warnedAt < LOG_EVERY_MS) return;
-    this.#warnedAt = now;
-    const counts = new Map<string, number>();
-    for (const [{ remoteAddress = '?' }, { byNode }] of this.#uses)
-      if (!byNode) counts.set(remoteAddress, (counts.get(remoteAddress) ?? 0) + 1);
-    const [address, count] = [...counts].reduce((most, each) => (each[1] > most[1] ? each : most), ['?', 0]);
-    const [limit, remedy] =
-      clients > this.#max
-        ? [`files for ${this.#max}`, 'let the process open more files (ulimit -n, LimitNOFILE of systemd)']
-        : [`memory for ${clients - 1}`, 'raise --memory'];
-    this.#warn(
-      `the HTTP port has ${limit} connections of clients, which is its limit, and ${count} are from ${address}: those that have been unused for ` +
-        `longest are closed for new ones. See that this client closes its connections, or ${remedy}`,
-    );
   }
 }

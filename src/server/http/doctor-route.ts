@@ -16,6 +16,8 @@ import { type Finding, finding } from '../health/finding.ts';
 import { examineMachine } from '../health/machine.ts';
 import type { MemberStatus } from '../status.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
+import type { LimitLog } from '../activity/limit-log.ts';
+import { judgeLimits } from '../health/recent-limits.ts';
 
 export const DOCTOR_PATH = '/v1/doctor';
 
@@ -41,6 +43,7 @@ interface Examined {
   readonly config: Config;
   readonly tls: NodeTls | null;
   readonly backups: Pick<Backups, 'space'>;
+  readonly limits: LimitLog;
 }
 
 export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions, examined: Examined): void {
@@ -56,7 +59,7 @@ export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions,
   });
 }
 
-async function examine(driver: Driver, { config, tls, backups }: Examined): Promise<Examination> {
+async function examine(driver: Driver, { config, tls, backups, limits }: Examined): Promise<Examination> {
   const memory = config.memory ?? machineMemoryShare();
   const others = driver.status().members.filter(({ self }) => !self);
   const archive = await backups.space();
@@ -64,6 +67,7 @@ async function examine(driver: Driver, { config, tls, backups }: Examined): Prom
     ...(await examineMachine(config, driver.store.bytes)),
     ...(archive === null ? [] : [judgeArchiveSpace(archive, config.backupKeep)]),
     ...(await Promise.all(others.map((member) => examineLink(member, config)))),
+    ...judgeLimits(limits.recent),
   ];
   const rejected = tls?.clientProblem ?? null;
   if (rejected !== null)

@@ -5,6 +5,8 @@ import fastify, { type FastifyInstance } from 'fastify';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { ClientMemory } from '../client-memory.ts';
 import { countRequests } from './memory.ts';
+import { LimitLog } from '../activity/limit-log.ts';
+import { systemClock } from '../clock.ts';
 
 const MAX = 10_000_000;
 const LENGTH = 6_000_000;
@@ -22,7 +24,7 @@ beforeEach(async () => {
   memory = new ClientMemory(MAX, () => clockRate * performance.now());
   const stream = { write: (line: string) => void warnings.push((JSON.parse(line) as { msg: string }).msg) };
   app = fastify({ logger: { level: 'warn', stream }, forceCloseConnections: true, bodyLimit: 2 * LENGTH });
-  countRequests(app, memory);
+  countRequests(app, memory, new LimitLog(systemClock, app.log));
   app.post('/length', ({ body }) => ({ length: (body as string[])[0]!.length }));
   app.get('/long', () => 'x'.repeat(LENGTH));
   await app.listen({ host: '127.0.0.1', port: 0 });
@@ -101,7 +103,7 @@ test('stalled uploads get 503 when they exceed the budget together', async () =>
   const timer = setInterval(() => memory.recheck(), 20);
   await stall(2, head + 'x'.repeat(LENGTH - 1)).finally(() => clearInterval(timer));
   expect(warnings[0]).toMatch(
-    /^closed: the node holds \d+ bytes of a request that the client does not finish, and /,
+    /closed: the node holds \d+ bytes of a request that the client does not finish, and /,
   );
   const [response] = await Promise.race(sockets.map((socket) => once(socket.resume(), 'data')));
   expect(String(response)).toMatch(/^HTTP\/1.1 503 /);
@@ -112,6 +114,6 @@ test('clients that do not read their responses are disconnected, and responses t
   expect([memory.evicted, memory.crowded]).toEqual([0, false]);
   expect(await stall(12, 'GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n')).toBeLessThan(12);
   expect(warnings[0]).toMatch(
-    /^closed: the node holds 6000000 bytes of a response that the client does not read, and /,
+    /closed: the node holds 6000000 bytes of a response that the client does not read, and /,
   );
 });

@@ -14,6 +14,8 @@ import type { ClientMemory, MemoryHolder } from '../client-memory.ts';
 import { NODE_PATH } from './connections.ts';
 import { HttpError } from './errors.ts';
 import { allocating } from '../../memory/garbage.ts';
+import type { LimitLog } from '../activity/limit-log.ts';
+import { remoteAddressOf } from '../sockets/remote-address.ts';
 
 /** Shorter requests and responses are not counted. */
 const LONG_BYTES: number = 16 * 1024;
@@ -30,13 +32,13 @@ const HEAP_PER_JSON_BYTE = 1.5;
 export type ClientOf = (response: ServerResponse, socket: Socket) => HttpClient;
 
 /** Call before the routes are added. */
-export function countRequests(app: FastifyInstance, memory: ClientMemory): ClientOf {
+export function countRequests(app: FastifyInstance, memory: ClientMemory, limits: LimitLog): ClientOf {
   const clients = new WeakMap<ServerResponse, HttpClient>();
   const uploads = new UploadQueue(memory.max);
   const clientOf = (response: ServerResponse, socket: Socket): HttpClient => {
     const known = clients.get(response);
     if (known !== undefined) return known;
-    const client = new HttpClient(memory, socket, warningsAbout(app, socket));
+    const client = new HttpClient(memory, socket, limits);
     clients.set(response, client);
     response.once('close', () => client.release());
     return client;
@@ -62,12 +64,6 @@ export function countRequests(app: FastifyInstance, memory: ClientMemory): Clien
     next();
   });
   return clientOf;
-}
-
-/** Returns a function that logs a warning with the address of the client. */
-export function warningsAbout(app: FastifyInstance, socket: Socket): (message: string) => void {
-  return (message) =>
-    app.log.warn({ address: `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}` }, message);
 }
 
 interface Upload {
@@ -130,12 +126,12 @@ export class HttpClient implements MemoryHolder {
   #acceptedBytes = 0;
   readonly #memory: ClientMemory;
   readonly #socket: Socket;
-  readonly #warn: (message: string) => void;
+  readonly #limits: LimitLog;
 
-  constructor(memory: ClientMemory, socket: Socket, warn: (message: string) => void) {
+  constructor(memory: ClientMemory, socket: Socket, limits: LimitLog) {
     this.#memory = memory;
     this.#socket = socket;
-    this.#warn = warn;
+    this.#limits = limits;
   }
 
   /**
@@ -165,7 +161,7 @@ export class HttpClient implements MemoryHolder {
 
   /** Returns a separate account for the same connection. */
   sibling(): HttpClient {
-    return new HttpClient(this.#memory, this.#socket, this.#warn);
+    return new HttpClient(this.#memory, this.#socket, this.#limits);
   }
 
   hold(bytes: number): void {
@@ -204,7 +200,10 @@ export class HttpClient implements MemoryHolder {
   }
 
   evict(message: string): void {
-    this.#warn(message);
+    this.#limits.add(
+      { cause: 'client_memory', detail: message },
+      { remoteAddress: remoteAddressOf(this.#socket) },
+    );
     // A stalled upload has no unread input, so it gets its response before the connection closes.
     if (this.#receiving !== null) return this.#abortBody(`BUSY ${message}`);
     this.heldBytes = 0;

@@ -8,6 +8,8 @@ import { afterEach, expect, test, vi } from 'vitest';
 import { ClientMemory } from '../client-memory.ts';
 import { mostPerTurn, until } from '../testing/until.ts';
 import { PARSED_BYTES_PER_TURN, paceRequests } from './pipelining.ts';
+import { LimitLog } from '../activity/limit-log.ts';
+import { systemClock } from '../clock.ts';
 
 /** Unlike the server's `request` event, this includes the requests that Node rejects itself. */
 const PARSED_CHANNEL = 'http.server.request.start';
@@ -26,7 +28,7 @@ async function listen(memory = new ClientMemory()): Promise<void> {
   subscribe(PARSED_CHANNEL, onParsed);
   const released = new Promise<void>((resolve) => (release = resolve));
   app = fastify({ forceCloseConnections: true });
-  paceRequests(app, memory);
+  paceRequests(app, memory, new LimitLog(systemClock, app.log));
   app.server.on('connection', (socket: Socket) => (accepted = socket));
   app.all('/:name', async ({ url, body = '' }) => {
     await released;

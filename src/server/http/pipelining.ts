@@ -11,7 +11,8 @@ import { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { readFrom } from '../../transport/raw-socket.ts';
 import type { ClientMemory } from '../client-memory.ts';
-import { HttpClient, warningsAbout } from './memory.ts';
+import { HttpClient } from './memory.ts';
+import type { LimitLog } from '../activity/limit-log.ts';
 
 /** A socket is read until this much of its input waits, so that a disconnect is usually noticed. */
 const HELD_BYTES_MAX: number = 16 * 1024;
@@ -51,7 +52,7 @@ function exposesResponse(): boolean {
 }
 
 /** Call before the server listens. */
-export function paceRequests(app: FastifyInstance, memory: ClientMemory): void {
+export function paceRequests(app: FastifyInstance, memory: ClientMemory, limits: LimitLog): void {
   const hasResponseField = exposesResponse();
   let hasWarned = false;
   app.server.on('connection', (socket: HttpSocket) => {
@@ -65,7 +66,7 @@ export function paceRequests(app: FastifyInstance, memory: ClientMemory): void {
       return;
     }
     socket.off('data', parse);
-    const input = new PacedInput(socket, parse, new HttpClient(memory, socket, warningsAbout(app, socket)));
+    const input = new PacedInput(socket, parse, new HttpClient(memory, socket, limits));
     // Adding a listener for `data` makes Node's parser stop reading the socket itself.
     readFrom(socket, (length, bytes) => input.receive(bytes.subarray(0, length)));
   });

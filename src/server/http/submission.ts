@@ -104,7 +104,10 @@ export function show(
 }
 
 export function replyFor({ engine, request }: Caller): JsonReply {
-  const reply = new JsonReply(engine.activity.errored);
+  const reply = new JsonReply((text) => {
+    engine.activity.errored(text);
+    request.server.onErrorReply?.(request, text);
+  });
   reply.isTyped = request.headers['kvorum-replies'] === 'typed' && TYPED_ROUTES.has(request.routeOptions.url);
   return reply;
 }

@@ -227,9 +227,15 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     read: ({ driver }) => driver?.activity.rejections.byReason,
   },
   {
+    name: 'kvorum_limit_hits_total',
+    labels: ['cause'],
+    help: 'Requests that were rejected or stopped at a limit, and connections that were closed at one, counted on the node of their client.',
+    read: ({ port }) => port?.limits.totals,
+  },
+  {
     name: 'kvorum_stopped_requests_total',
     help: 'Requests that were stopped at `request-step-limit` or `script-step-limit`, counted on the node that ran them for their client.',
-    read: ({ driver }) => driver?.activity.stalls.stoppedRequests,
+    read: ({ driver }) => driver?.activity.stoppedRequests,
   },
   {
     name: 'kvorum_abandoned_writes_total',

@@ -42,7 +42,7 @@ const many: Write = (reply) => {
 function setUp(writes: readonly Write[], memory = new ClientMemory()) {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
-  const streams = new ReplyStreams({ clock, memory, warn: () => {} });
+  const streams = new ReplyStreams({ clock, memory, onLimit: () => {} });
   const stream = streams.open();
   const replies = writes.map((write) => {
     const encoder = new PieceEncoder();
@@ -139,7 +139,7 @@ test('a burst of streams borrows unused capacity, and beyond that the replies to
 test("streams in borrowed capacity do not hold up the reads of the leader's own clients", () => {
   const memory = new ClientMemory(REPLY_CHUNK_BYTES);
   memory.unusedByData = () => 30 * REPLY_CHUNK_BYTES;
-  const streams = new ReplyStreams({ clock, memory, warn: () => {} });
+  const streams = new ReplyStreams({ clock, memory, onLimit: () => {} });
   while (streams.hasMemory()) streams.open().add([], REPLY_CHUNK_BYTES, 0);
   expect(memory.admits({ retryRead() {} }, false)).toBe(true);
 });
@@ -176,7 +176,7 @@ test.for([
 
 test('a leader postpones long reads while its memory is full, and runs nothing new while it stops', async () => {
   const engine = new FakeEngine();
-  const streams = new ReplyStreams({ clock, memory: new ClientMemory(REPLY_CHUNK_BYTES), warn: () => {} });
+  const streams = new ReplyStreams({ clock, memory: new ClientMemory(REPLY_CHUNK_BYTES), onLimit: () => {} });
   const run = async (...lines: string[]): Promise<string[]> => {
     const client = new RecordingClient();
     const body = encodeRequests(

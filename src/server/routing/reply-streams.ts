@@ -19,6 +19,7 @@ import type { Clock } from '../clock.ts';
 import { drain } from '../drain.ts';
 import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
 import { joinPieces, type Piece } from './piece-encoder.ts';
+import type { LimitCause, LimitHit } from '../activity/limits.ts';
 
 /** A chunk ends at the first opportunity from this size on. */
 export const REPLY_CHUNK_BYTES: number = 1024 * 1024;
@@ -54,7 +55,8 @@ export function isStreamRequest(body: Uint8Array): boolean {
 export interface ReplyStreamOptions {
   readonly clock: Pick<Clock, 'after' | 'monotonic'>;
   readonly memory: ClientMemory;
-  readonly warn: (message: string) => void;
+  /** Called when replies are dropped. Their proxy sees only that they are lost. */
+  readonly onLimit: (hit: LimitHit) => void;
 }
 
 export class ReplyStreams {
@@ -170,7 +172,8 @@ export class ReplyStream implements MemoryHolder {
     this.#bytes += bytes;
     this.#ownStringBytes = Math.min(this.#stringBytes, this.#ownStringBytes + allocatedBytes);
     if (this.#bytes > OUTPUT_BYTES_MAX)
-      this.evict(
+      this.#closeAtLimit(
+        'unread_output',
         `more than ${OUTPUT_BYTES_MAX} bytes of replies to the client of a proxy are unread: closed`,
       );
     else this.#options.memory.count(this);
@@ -212,7 +215,11 @@ export class ReplyStream implements MemoryHolder {
   };
 
   evict(message: string): void {
-    this.#options.warn(message);
+    this.#closeAtLimit('client_memory', message);
+  }
+
+  #closeAtLimit(cause: LimitCause, detail: string): void {
+    this.#options.onLimit({ cause, detail });
     this.close();
   }
 

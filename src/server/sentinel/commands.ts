@@ -162,10 +162,11 @@ type Space = 'channels' | 'patterns';
 function subscribe(space: Space): Run {
   return (client, [command = '', ...names]) => {
     const count = new Set([...client[space], ...names]).size;
-    if (count > SUBSCRIPTIONS_MAX || names.some(({ length }) => length > NAME_BYTES_MAX))
-      return failure(
-        `ERR the Sentinel port allows ${SUBSCRIPTIONS_MAX} ${space} of up to ${NAME_BYTES_MAX} bytes; subscribe to fewer or shorter ones`,
-      );
+    if (count > SUBSCRIPTIONS_MAX || names.some(({ length }) => length > NAME_BYTES_MAX)) {
+      const error = `ERR the Sentinel port allows ${SUBSCRIPTIONS_MAX} ${space} of up to ${NAME_BYTES_MAX} bytes; subscribe to fewer or shorter ones`;
+      client.sentinel.clientPort.limits.addError(error, client);
+      return failure(error);
+    }
     return confirm(client, command, names, (name) => client[space].add(name));
   };
 }

@@ -101,6 +101,7 @@ export class SentinelConnection implements SentinelClient {
   }
 
   #fail(error: string): void {
+    this.sentinel.clientPort.limits.addError(error, this);
     this.#send(failure(error));
     this.close();
   }
@@ -110,6 +111,9 @@ export class SentinelConnection implements SentinelClient {
     writer.protocol = this.protocol;
     write(writer);
     this.#socket.write(writer.take());
-    if (this.#socket.writableLength > BUFFER_BYTES_MAX) this.#socket.destroy();
+    if (this.#socket.writableLength <= BUFFER_BYTES_MAX) return;
+    const detail = `more than ${BUFFER_BYTES_MAX} bytes are unread at the Sentinel port: closed`;
+    this.sentinel.clientPort.limits.add({ cause: 'unread_output', detail }, this);
+    this.#socket.destroy();
   }
 }

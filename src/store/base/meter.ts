@@ -92,8 +92,8 @@ class Meter {
    * {@link PROGRESS_STEPS}, also while a snapshot is read or written. It must not use the store.
    */
   onProgress: () => void = () => undefined;
-  /** A hook that gets the error reply to a request or script that was stopped at its step limit. */
-  onStepLimit: (error: string) => void = () => undefined;
+  /** A hook that is called when a request or script is stopped at its step limit. */
+  onStepLimit: () => void = () => undefined;
   #unreported = 0;
   #unreportedSteps = 0;
 

@@ -10,6 +10,7 @@ import {
   scrape,
 } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
+import { LOG_EVERY_MS } from '../../../src/server/log-throttle.ts';
 
 /** `{a}` is in a slot of `s2`, and `{b}` in a slot of `main`. */
 const LIST = '{a}list';
@@ -34,10 +35,27 @@ beforeAll(async () => {
 });
 afterAll(() => sharded.stop());
 
-/** Repeats `send` until the log shows it, because at most one stopped request is logged in a second. */
-async function expectReport(send: () => Promise<unknown>, command: string, name: string): Promise<void> {
+/** Returns how often each node has reported a step limit, the client's `node` first. */
+function hitsFrom(node: NodeProcess): Promise<number[]> {
+  const nodes = new Set([node, ...[...sharded.shards.values()].flatMap((each) => each.nodes)]);
+  return Promise.all(
+    [...nodes].map(async (each) => {
+      const found = await scrape(each);
+      return (
+        found['limit_hits_total{cause="request_steps"}']! + found['limit_hits_total{cause="script_steps"}']!
+      );
+    }),
+  );
+}
+
+async function expectReport(
+  node: NodeProcess,
+  send: () => Promise<unknown>,
+  command: string,
+  name: string,
+): Promise<void> {
   const stopped = async () => (await scrape(leader))['stopped_requests_total']!;
-  const [before, logStart] = [await stopped(), shard.logOf(leader).length];
+  const [before, hits] = [await stopped(), await hitsFrom(node)];
   const operator = await connectTo(leader);
   await operator.call('SLOWLOG', 'RESET');
   expect(await send()).toMatch(/stopped after 1000000 steps.*-step-limit/);
@@ -49,16 +67,15 @@ async function expectReport(send: () => Promise<unknown>, command: string, name:
     slowLog.find(([, , , args]) => (args as string[]).join(' ').toUpperCase().includes(command)) ?? [];
   expect([address, loggedName]).toEqual([expect.stringMatching(/^127\.0\.0\.1:\d+$/), name]);
 
-  const logged = async () => {
-    await send();
-    return shard.logOf(leader).slice(logStart);
+  expect(await hitsFrom(node)).toEqual(hits.with(0, hits[0]! + 1));
+  const rejections = async () => {
+    const timeline = await (await request(node, 'POST /v1/console/timeline', {})).json();
+    const { items } = timeline as { items: { kind: string; details: string }[] };
+    return items.flatMap(({ kind, details }) => (kind === 'refusal' ? details : [])).join();
   };
-  await expect.poll(logged, { timeout: 10_000 }).toContain(`${command} was stopped after`);
-  const timeline = await (await request(leader, 'POST /v1/console/timeline', {})).json();
-  const { items } = timeline as { items: { kind: string; at: number; details: string }[] };
-  const latest = items.filter(({ kind }) => kind === 'stall').sort((a, b) => b.at - a.at)[0];
-  expect(latest?.details).toContain(`address=${String(address)}`.replace(/\d+$/, ''));
-  expect(latest?.details).toContain(`${name === '' ? '' : `name=${name} `}user=default`);
+  await expect
+    .poll(rejections, { timeout: 3 * LOG_EVERY_MS })
+    .toMatch(new RegExp(`address=127\\S+ ${name === '' ? '' : `name=${name} `}user=default`));
 }
 
 async function named(node: NodeProcess): Promise<RespClient> {
@@ -80,14 +97,19 @@ test.each(Object.entries(ROUTES))(
   'a stopped transaction is reported with its client at %s',
   async (_, node) => {
     const client = await named(await node());
-    await expectReport(() => lastError(client, SCANS), 'EXEC (300 LREM)', 'reports');
+    await expectReport(await node(), () => lastError(client, SCANS), 'EXEC (300 LREM)', 'reports');
   },
 );
 
 test('a stopped transaction across shards is reported with its client', async () => {
   const client = await named(await sharded.leader('main'));
   const requests = SCANS.toSpliced(1, 0, ['SET', '{b}key', '1']);
-  await expectReport(() => lastError(client, requests), 'EXEC (300 LREM, 1 KVORUM.PREPARE)', 'reports');
+  await expectReport(
+    await sharded.leader('main'),
+    () => lastError(client, requests),
+    'EXEC (300 LREM, 1 KVORUM.PREPARE)',
+    'reports',
+  );
   expect(await client.call('GET', '{b}key')).toBeNull();
 });
 
@@ -97,16 +119,16 @@ test.each([
   ['SORT_RO', ['SORT_RO', LIST, 'ALPHA']],
 ])('a stopped %s is reported', async (command, args) => {
   const client = await named(await shard.follower());
-  await expectReport(() => lastError(client, [args]), command, 'reports');
+  await expectReport(await shard.follower(), () => lastError(client, [args]), command, 'reports');
 });
 
 test('a stopped request over HTTP is reported with its address', async () => {
   const proxy = await sharded.leader('main');
   const send = async () => (await request(proxy, 'POST /v1/command', ['SORT_RO', LIST, 'ALPHA'])).text();
-  await expectReport(send, 'SORT_RO', '');
+  await expectReport(proxy, send, 'SORT_RO', '');
 });
 
 test('a stopped read of a key over HTTP is reported with its user', async () => {
   const send = async () => (await request(leader, `GET /v1/kv/${encodeURIComponent(LIST)}`)).text();
-  await expectReport(send, 'LRANGE', '');
+  await expectReport(leader, send, 'LRANGE', '');
 });

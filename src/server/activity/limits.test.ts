@@ -1,0 +1,104 @@
+import { globSync, readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { allowanceWith } from '../../store/budget.ts';
+import { tooNew } from '../../store/encoding/logged.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
+import { noReply } from '../../store/reply.ts';
+import { call, Harness } from '../../store/testing/harness.ts';
+import { ERRORS, errorText, unknownCommand } from '../errors.ts';
+import { RequestParser } from '../resp/parser.ts';
+import { type LimitCause, limitOf, LIMITS } from './limits.ts';
+
+const LOOP = 'while true do end';
+const LARGE_TABLE = "local t = {} for i = 1, 100 do t[i] = string.rep(string.rep('x', 1000), 1000) .. i end";
+
+/** Returns the error reply of a store with little memory and few steps. */
+function errorOf(...args: string[]): string {
+  const harness = new Harness();
+  harness.run('CONFIG', 'SET', 'script-step-limit', '1000000');
+  return errorIn(harness, args, 1000);
+}
+
+function errorIn({ store, now }: Harness, args: readonly string[], bytes: number): string {
+  let error = '';
+  store.beginEntry(store.appliedIndex + 1, now, store.format);
+  store.allowance = allowanceWith(0, bytes, bytes);
+  store.execute(call(...args).command, args, { ...noReply, error: (text) => void (error = text) });
+  store.endEntry();
+  return error;
+}
+
+function scriptMemoryError(): string {
+  const harness = new Harness(FORMAT_OF.dataLimits);
+  harness.run('SET', 'key', 'value');
+  return errorIn(harness, ['EVAL', LARGE_TABLE, '0'], 2 ** 30);
+}
+
+function parserError(): string | null {
+  const parser = new RequestParser(10);
+  parser.push(Buffer.from('*1\r\n$11\r\n'));
+  parser.next();
+  return parser.error;
+}
+
+/** The errors that are put together from several strings. Each has the end of its text in the table. */
+const COMPOSED: readonly (readonly [string, LimitCause, () => string | null])[] = [
+  ['request longer than {n} bytes', 'request_size', parserError],
+  ['{name} was stopped after {n} steps', 'script_steps', () => errorOf('EVAL', LOOP, '0')],
+  ['{n} MB of memory', 'script_memory', scriptMemoryError],
+  ['was stopped: {name}', 'fixed_limit', () => errorOf('EVAL', 'local function f() pcall(f) end f()', '0')],
+  [
+    '(new function): the code was stopped',
+    'fixed_limit',
+    () => errorOf('EVAL', 'x = 1 '.repeat(1_000_000), '0'),
+  ],
+  ['FUNCTION LOAD timeout', 'fixed_limit', () => errorOf('FUNCTION', 'LOAD', `#!lua name=a\n${LOOP}`)],
+  ['not allowed from script', 'not_in_script', () => errorOf('EVAL', "redis.call('SUBSCRIBE', 'a')", '0')],
+  ['that are free for it', 'request_memory', () => errorOf('SETRANGE', 'a', '100000000', 'x')],
+  ['which has {n}', 'cluster_version', () => tooNew(call('JSON.SET', 'a', '$', '1'), 3)],
+];
+/** Starts of texts that a caller adds to the rest. */
+const PREFIX =
+  /^(?:failed Request body is too large|ERR '\{name\}' |ERR Error registering functions: ERR the code |\w+ )/;
+
+test.each(COMPOSED)('the real error "… %s" has the cause %s', (_end, cause, produce) => {
+  const error = produce() ?? '';
+  expect(limitOf(error)?.cause, error).toBe(cause);
+});
+
+test('every other text of the table is still in the sources', () => {
+  const sources = globSync('src/{server,store}/**/*.ts')
+    .filter((path) => !/\.test\.ts$|activity.limits\.ts$/.test(path))
+    .map((path) => readFileSync(path, 'utf8').replaceAll(/\$\{[^}]*\}/g, '{}'))
+    .join('');
+  const missing = Object.values(LIMITS)
+    .flatMap(({ errors }) => errors.filter((error) => typeof error === 'string'))
+    .filter((text) => !COMPOSED.some(([end]) => text.endsWith(end)))
+    .filter((text) => !sources.includes(text.replace(PREFIX, '').replaceAll(/\{\w+\}/g, '{}')));
+  expect(missing).toEqual([]);
+});
+
+function filled(text: string): string {
+  return text.replace('{COMMAND}', 'GET').replaceAll(/\{\w+\}/g, '7');
+}
+
+test('no text is shadowed by that of another cause', () => {
+  for (const [cause, { errors }] of Object.entries(LIMITS))
+    for (const error of errors) {
+      const detail = filled(typeof error === 'string' ? error : errorText(error));
+      expect(limitOf(detail)).toEqual({ cause, detail });
+    }
+});
+
+test('every error of a node is a limit, except those of failovers, migrations and logins', () => {
+  const others = /^(?:MOVED|CLUSTERDOWN|LOADING|TRYAGAIN|UNKNOWN|UNBLOCKED|NOAUTH|EXECABORT) /;
+  for (const text of Object.values(ERRORS).map((error) => filled(errorText(error))))
+    expect(limitOf(text) === null, text).toBe(others.test(text));
+});
+
+test('the arguments and own errors of clients are never reported', () => {
+  expect(limitOf(unknownCommand(['x', 'secret needs version 5 of the cluster, which has 4']))).toBeNull();
+  expect(limitOf('ERR secret is not supported: use another')).toBeNull();
+  expect(limitOf('BUSY the lock is taken')).toBeNull();
+  expect(limitOf(`${errorText(ERRORS.outOfMemory)} secret`)?.detail).toBe(errorText(ERRORS.outOfMemory));
+});
