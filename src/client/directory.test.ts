@@ -1,12 +1,12 @@
 /** What only a directory does. `connect.test.ts` runs the conformance suite on one. */
 import { expect, onTestFinished, test } from 'vitest';
 import { readJournal } from '../embedded/journal.ts';
-import { folder, opened } from '../embedded/testing/stores.ts';
+import { folder, olderStore, opened } from '../embedded/testing/stores.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { openDirectory } from './directory.ts';
 
 test('the first write, but no read, raises an older directory to format 8', async () => {
-  const directory = folder();
+  const directory = await olderStore();
   const store = await opened({ directory });
   await store.set('old', '1');
   await store.close();

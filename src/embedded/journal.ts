@@ -22,6 +22,7 @@ import { isOurs } from '../wal/setup.ts';
 import { type Identity, Wal, WalError, type WalOptions } from '../wal/wal.ts';
 import { StoreError } from '../files/errors.ts';
 import { HeapFitCheck } from '../files/fit.ts';
+import { firstEntry } from './log-version.ts';
 import type { Settings } from './options.ts';
 import { Replay } from './replay.ts';
 import { decodeAll, slices, snapshotStateAt, writeBlocks } from '../files/snapshot-file.ts';
@@ -116,7 +117,10 @@ export class Journal {
       firstSegmentBytes: SMALL_SEGMENT_BYTES,
       identity: IDENTITY,
       acceptLoss: settings.acceptLoss,
-      bootstrap: { hardState: { term: TERM, vote: null, recovering: false }, entries: [] },
+      bootstrap: {
+        hardState: { term: TERM, vote: null, recovering: false },
+        entries: [{ index: asIndex(1), term: TERM, type: EntryType.batch, payload: firstEntry() }],
+      },
       onFailure: (error) => journal?.fail(error),
     }).catch((error: unknown) => {
       throw toOpenError(directory, error);

@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { stepLimitOf } from '../store/budget.ts';
 import { isKnownAt } from '../store/command.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
@@ -10,7 +11,7 @@ import { callOf, dataCommands } from '../store/table.ts';
 import type { Store } from './index.ts';
 import { readJournal } from './journal.ts';
 import { NEW_OPTIONS, versionFor } from './log-version.ts';
-import { folder, opened } from './testing/stores.ts';
+import { folder, olderStore, opened } from './testing/stores.ts';
 
 const NEW = ['SET', 'a', '2', 'IFEQ', '1'] as const;
 const SCRIPT = "return redis.call('SET', 'a', '2', 'IFEQ', '1')";
@@ -111,8 +112,8 @@ test.each<[string, number, (store: Store) => unknown]>([
       store.execute(['EVAL', "redis.call('SET', 'a', '2', 'XX')", 0]);
     },
   ],
-])('after %s the log has version %i and replays to the same state', async (_name, version, work) => {
-  const directory = folder();
+])('after %s an older log has version %i and replays to the same state', async (_name, version, work) => {
+  const directory = await olderStore();
   const store = await opened({ directory });
   await Promise.all([store.set('a', '1'), work(store)]);
   expect(store.get('a')).toBe('2');
@@ -121,6 +122,46 @@ test.each<[string, number, (store: Store) => unknown]>([
   const machine = new StateMachine();
   await readJournal(machine, directory);
   expect([machine.format, machine.peek('a')]).toEqual([version, '2']);
+});
+
+/** Version 3 converts the number to 19.989999999999998. */
+const price = (store: Store): unknown => store.execute(['EVAL_RO', "return redis.call('ECHO', 19.99)", 0]);
+
+test.each(['none', 'wal', 'snapshot'] as const)(
+  'a new store with persistence %s has the newest version before any write, and keeps it',
+  async (persistence) => {
+    const [older, file] = [await opened({ directory: await olderStore() }), join(folder(), 'older.snap')];
+    await older.snapshot(file);
+    expect(price(older)).toBe('19.989999999999998');
+    const options = persistence === 'none' ? {} : { directory: folder(), persistence };
+    for (const restores of [false, true, false]) {
+      await using store = await opened(options);
+      expect(price(store)).toBe('19.99');
+      if (restores) await store.restore(file);
+      expect(store.core.parts.machine.format).toBe(FORMAT_MAX);
+      if (options.directory !== undefined)
+        expect(price(await opened({ directory: options.directory, readOnly: true }))).toBe('19.99');
+    }
+  },
+);
+
+test('request-step-limit applies only when it is set, also after a restore', async () => {
+  const [store, file] = [await opened(), join(folder(), 'empty.snap')];
+  await store.snapshot(file);
+  await store.restore(file);
+  expect(stepLimitOf(store.core.parts.machine)).toBe(Infinity);
+  store.execute(['CONFIG', 'SET', 'request-step-limit', 1_000_000]);
+  expect(() => store.execute(['EVAL', 'for i = 1, 2e6 do end', 0])).toThrow('request-step-limit');
+});
+
+test('the scripts of one turn may take more steps than one log entry has', async () => {
+  const directory = await olderStore();
+  const store = await opened({ directory });
+  store.execute(['SETBIT', 'bits', 2 ** 27, 1]);
+  const script = "for i = 1, 40 do redis.call('BITCOUNT', 'bits', 0, 0) end redis.call('INCR', 'runs')";
+  for (let run = 0; run < 50; run++) store.execute(['EVAL', script, 0]);
+  await store.close();
+  expect((await opened({ directory })).get('runs')).toBe('50');
 });
 
 test('the list NEW_OPTIONS has every command with options that need log format 6', () => {

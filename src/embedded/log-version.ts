@@ -1,20 +1,27 @@
 /**
- * A store writes the oldest log format version until a write needs a newer one, so that older releases
- * can open its directory. The version of an entry is fixed before the entry runs. The version that a script
- * needs is therefore estimated from its quoted words and its arguments. If that misses a command, the script
- * gets the error of the older version, both now and in every replay.
+ * A new store starts at the newest log format version. An existing one keeps its version until a write needs
+ * a newer one, so that the release that created it can open its directory. The version of an entry is fixed
+ * before the entry runs. The version that a script needs is therefore estimated from its quoted words and its
+ * arguments. If that misses a command, the script gets the error of the older version, both now and in every
+ * replay.
  */
+import type { RequestStopped } from '../store/base/meter.ts';
 import { type DataCommand, NAME_MAX } from '../store/command.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
+import { BatchEncoder } from '../store/encoding/batch.ts';
 import { tooNew } from '../store/encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { EVAL_SCRIPTS_MAX } from '../store/replicated/eval-scripts.ts';
+import { STEP_LIMIT_SETTING } from '../store/replicated/settings.ts';
 import { cachedScript, cachedScriptCount } from '../store/scripts/cache.ts';
 import { sha1OfScript } from '../store/scripts/sha1.ts';
 import { functionIndex } from '../store/scripts/function-index.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { dataCommands } from '../store/table.ts';
 
+/** The first version at which a release has created stores, instead of at the oldest. */
+const NEW_STORE_VERSION_MIN = 12;
+const OUT_OF_SCRIPT_MEMORY = /was stopped: it needs more than \d+ MB of memory/;
 const QUOTED_WORD = /(?<=['"[])[\w.+]+(?=['"\]])/g;
 /** Script features that need version 8: patterns for the source code, and for quoted words and arguments. */
 const CODE_OF_VERSION_8 = /\bos\.clock\b|\bdecode_array_with_array_mt\b|call\(\s*['"]wait(?:aof)?['"]/i;
@@ -56,6 +63,29 @@ export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
     zscan: ['noscores'],
   }),
 );
+
+/** Returns the payload of a new store's first log entry, which only sets the version. */
+export function firstEntry(): Uint8Array {
+  const batch = new BatchEncoder();
+  batch.format = FORMAT_MAX;
+  return batch.finish(0);
+}
+
+/** Only a store of an older release goes back to the version of a snapshot, which allows a downgrade. */
+export function versionAfterRestore(current: number, ofSnapshot: number): number {
+  return current < NEW_STORE_VERSION_MIN ? ofSnapshot : Math.max(current, ofSnapshot);
+}
+
+/** Returns the next version whose limits may let a stopped write finish; the current one if there is none. */
+export function versionAfterStop({ format, meta }: StateMachine, { reason, text }: RequestStopped): number {
+  if ((reason === 'steps' || reason === 'work') && format < FORMAT_OF.layoutIndependentCharges)
+    return Math.max(format + 1, FORMAT_OF.scriptStepLimit);
+  const isLargeScript =
+    reason === 'steps'
+      ? meta.get('settings', STEP_LIMIT_SETTING) === undefined
+      : OUT_OF_SCRIPT_MEMORY.test(text);
+  return isLargeScript ? Math.max(format, FORMAT_OF.largeScripts) : format;
+}
 
 /** Returns the log format version in which the call has to run: the store's current one, or a newer one. */
 export function versionFor(machine: StateMachine, command: DataCommand, args: readonly string[]): number {

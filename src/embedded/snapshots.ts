@@ -6,6 +6,7 @@ import { StateMachine } from '../store/state-machine.ts';
 import { beforeExit } from './before-exit.ts';
 import { StoreError } from '../files/errors.ts';
 import { GROUP, Journal, toStoreError } from './journal.ts';
+import { versionAfterRestore } from './log-version.ts';
 import type { Parts } from './parts.ts';
 import { decodeSnapshotFile, slices, writeSnapshotFile } from '../files/snapshot-file.ts';
 import type { Writer } from './writer.ts';
@@ -129,12 +130,20 @@ export class Snapshots {
     this.#writer.restoring = true;
     try {
       this.#writer.endTurn();
-      const index = machine.appliedIndex + 1;
       // The file is decoded into a copy and made durable before the state machine switches to it, so a
       // corrupt file changes neither the directory nor the state machine.
       const copy = new StateMachine({ kind: 'heap', timed: settings.timestamps });
-      await readInto(copy, file, index);
-      await journal?.replace(index, slices(copy.startSnapshot(), settings.snapshotCompression), copy.bytes);
+      await readInto(copy, file, machine.appliedIndex + 1);
+      const version = versionAfterRestore(machine.format, copy.format);
+      if (version > copy.format) {
+        copy.beginEntry(copy.appliedIndex + 1, copy.time, version);
+        copy.endEntry();
+      }
+      await journal?.replace(
+        copy.appliedIndex,
+        slices(copy.startSnapshot(), settings.snapshotCompression),
+        copy.bytes,
+      );
       machine.replaceWith(copy);
       this.#writer.leaseTimer.start();
       this.#saved = machine.writeNumber;

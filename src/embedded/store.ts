@@ -38,6 +38,7 @@ import { evictionOrder } from './eviction.ts';
 import { exportFile } from '../files/export.ts';
 import { Follower } from './follower.ts';
 import { Journal, readJournal } from './journal.ts';
+import { firstEntry } from './log-version.ts';
 import { type Executor, loadFile } from '../files/load.ts';
 import { type Settings, settingsOf, type StoreOptions } from './options.ts';
 import type { Parts } from './parts.ts';
@@ -121,6 +122,7 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
     settings.directory === null || settings.persistence === 'none'
       ? null
       : await Journal.open(settings.directory, settings, machine);
+  if (journal === null) machine.applyBatch(1, firstEntry());
   const store = new Store(settings, machine, journal, heap);
   store.core.writer.leaseTimer.start();
   return store;
@@ -183,6 +185,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     follower: Follower | null = null,
   ) {
     super();
+    machine.databases.hasLocalBudgets = true;
     heap.observe(() => machine.databases.memoryUse(0));
     const order = evictionOrder(settings.eviction, machine);
     const recent = new RecentEntries(order !== null);

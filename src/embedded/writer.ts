@@ -8,7 +8,7 @@
  */
 import { type Call, type DataCommand, keysOf, needsMemory } from '../store/command.ts';
 import { takeScriptUses } from '../store/commands/scripts.ts';
-import { FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
+import { FORMAT_OF_ALL } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
 import { noReply } from '../store/reply.ts';
 import { callOf, dataCommands } from '../store/table.ts';
@@ -35,7 +35,7 @@ import { QUEUED_CHANGE_BYTES } from './change-notifier.ts';
 import { REQUEST_BYTES_MIN } from '../store/budget.ts';
 import { expire, expireDue } from './expiry.ts';
 import { LeaseTimer } from './lease-timer.ts';
-import { versionFor } from './log-version.ts';
+import { versionAfterStop, versionFor } from './log-version.ts';
 import type { Parts } from './parts.ts';
 import type { Value } from '../common/value.ts';
 import { ValueReply } from './value-reply.ts';
@@ -132,7 +132,6 @@ export class Writer {
 
   #beginEntry(time: number, format: number): void {
     const { machine, journal } = this.#parts;
-    machine.databases.hasLocalBudgets = true;
     machine.beginEntry(machine.appliedIndex + 1, time, format);
     if (journal !== null) journal.batch.format = format;
   }
@@ -274,7 +273,8 @@ export class Writer {
     const version = versionFor(machine, command, args);
     if (version > machine.format) this.#nextEntry(machine.time, version);
     if (!this.#executeWithinBudget(command, args, reply)) return;
-    if (this.#dryRunPassed) journal?.batch.liftStepLimit();
+    // The write has completed, so no step limit may stop its replay.
+    journal?.batch.liftStepLimit();
     journal?.batch.addCommand(args);
     if (changesLeases) this.leaseTimer.schedule();
     if (this.#parts.loading.size > 0) this.#invalidateLoads(command, args);
@@ -287,20 +287,19 @@ export class Writer {
     const parts = this.#parts;
     const { machine, recent } = parts;
     let allowance = this.#dryRunPassed ? null : allowanceOf(parts, command, lengthOf(args));
-    for (;;) {
+    for (let isFirst = true; ; isFirst = false) {
       machine.allowance = allowance;
       if (this.#dryRunPassed) machine.liftStepLimit();
       const stop = machine.execute(command, args, reply);
       if (stop === null) return true;
       // A key that was deleted and then restored by the rollback has a new entry object.
       recent.clear();
-      const isOutOfSteps = stop.reason === 'steps' || stop.reason === 'work';
-      const hasMoreSteps = isOutOfSteps && machine.format < FORMAT_OF.layoutIndependentCharges;
-      const next = Math.max(machine.format + 1, FORMAT_OF.scriptStepLimit);
+      const version = versionAfterStop(machine, stop);
+      const mayFitNextEntry = version > machine.format || (isFirst && stop.reason === 'entry');
       // Start a new log entry. The aborted script is not logged, so a replay would not charge its steps to
       // this entry's budget, and later scripts in the entry could behave differently.
-      this.#nextEntry(machine.time, hasMoreSteps ? next : machine.format);
-      if (hasMoreSteps) continue;
+      this.#nextEntry(machine.time, version);
+      if (mayFitNextEntry) continue;
       if (allowance === null || (stop.reason !== 'memory' && stop.reason !== 'data')) return false;
       allowance = freeHeapForRetry(parts, { command, args }, allowance, stop);
     }

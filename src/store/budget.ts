@@ -132,9 +132,15 @@ export function needsUndoLog(command: DataCommand, args: readonly string[], form
 }
 
 /** Returns the steps that the writes or the reads of a request may take in an entry of this format. */
-export function stepLimitOf({ format, meta }: Pick<Context, 'format' | 'meta'>): number {
+export function stepLimitOf({
+  format,
+  meta,
+  databases,
+}: Pick<Context, 'format' | 'meta' | 'databases'>): number {
   if (format < FORMAT_OF.stepLimit) return Infinity;
-  return Number(meta.get('settings', REQUEST_LIMIT_SETTING) ?? REQUEST_LIMIT_DEFAULT) || Infinity;
+  // The default protects the other clients of a node, and the library has none.
+  const initial = databases.hasLocalBudgets ? 0 : REQUEST_LIMIT_DEFAULT;
+  return Number(meta.get('settings', REQUEST_LIMIT_SETTING) ?? initial) || Infinity;
 }
 
 /** The memory budget and the step limit of the current write request. */

@@ -391,6 +391,7 @@ export class StoreState extends StateView {
 
   #replace(state: ReplicatedState): void {
     state.databases.listener = this.databases.listener;
+    state.databases.hasLocalBudgets = this.databases.hasLocalBudgets;
     for (const view of [this, this.writes, this.reads]) Object.assign(view, new StateView(state));
     this.writes.keyspace = this.reads.keyspace = state.databases.at(0);
   }

@@ -74,10 +74,14 @@ export class NameFilter {
    */
   #left: number;
 
-  constructor(context: Pick<Context, 'format' | 'extraSteps'>, pattern: string) {
+  constructor(
+    context: Pick<Context, 'format' | 'extraSteps'> & Partial<Pick<Context, 'databases' | 'isInScript'>>,
+    pattern: string,
+  ) {
     this.#context = context;
     this.#pattern = pattern;
-    this.#left = context.format < FORMAT_OF.scriptLimits ? Infinity : COMPARISONS_MAX;
+    const isLibraryRead = context.databases?.hasLocalBudgets === true && context.isInScript !== true;
+    this.#left = isLibraryRead || context.format < FORMAT_OF.scriptLimits ? Infinity : COMPARISONS_MAX;
   }
 
   matches(name: string): boolean {

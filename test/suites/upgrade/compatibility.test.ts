@@ -7,6 +7,7 @@ import { basename, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { expect } from 'vitest';
 import * as cli from '../../../src/cli/program.ts';
+import type * as library from '../../../src/embedded/index.ts';
 import { folder } from '../../../src/embedded/testing/stores.ts';
 import * as commands from '../../../src/server/commands/table.ts';
 import type * as settings from '../../../src/server/config/config.ts';
@@ -34,12 +35,17 @@ testReleases('a program prints the same, and each release reads the files of the
   }
   const output = (program: string, ...args: string[]) =>
     run(process.execPath, [...(program === old ? ['--conditions=kvorum-source'] : []), program, ...args]);
-  const [byOld, byNow] = [folder(), folder()];
-  expect(await output(now, 'write', byNow)).toBe(await output(old, 'write', byOld));
+  const [byOld, byNow, continued] = [folder(), folder(), folder()];
+  // An older release can open only the stores that it has created.
+  const { open } = await before.load<typeof library>('embedded/index.ts');
+  for (const name of ['wal', 'hybrid', 'snapshot'])
+    await (await open({ directory: join(continued, name) })).close();
+  const written = await output(old, 'write', byOld);
+  for (const each of [byNow, continued]) expect(await output(now, 'write', each)).toBe(written);
   const expected = await output(old, 'read', byOld);
   expect(expected).toContain('Zoë');
-  expect(await output(now, 'read', byOld)).toBe(expected);
-  expect(await output(old, 'read', byNow)).toBe(expected);
+  for (const each of [byOld, byNow]) expect(await output(now, 'read', each)).toBe(expected);
+  expect(await output(old, 'read', continued)).toBe(expected);
 });
 
 function usesOf(command: Command): string[] {

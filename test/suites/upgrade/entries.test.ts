@@ -214,19 +214,22 @@ test.each(RELEASES)('a SORT in a script has the same keys as in release $version
   pair.expectSameDigest();
 });
 
-test.each(RELEASES)('library stores are interchangeable with release $version', async ({ version }) => {
-  const { open } = await releaseOf(version).load<typeof library>('embedded/index.ts');
-  const directory = folder();
-  const releases = [open, library.open, open, library.open, open];
-  for (const [at, openStore] of releases.entries()) {
-    const store = await openStore({ directory, valueCompression: 'gzip' });
-    expect([...store.keys()].sort()).toEqual(releases.slice(0, at).map((_, written) => `key${written}`));
-    await store.set(`key${at}`, 'value '.repeat(1000));
-    // Tests both the log and a snapshot.
-    if (at % 2 === 1) await store.snapshot();
-    await store.close();
-  }
-});
+test.each(RELEASES)(
+  'a library store that release $version has created stays interchangeable',
+  async ({ version }) => {
+    const { open } = await releaseOf(version).load<typeof library>('embedded/index.ts');
+    const directory = folder();
+    const releases = [open, library.open, open, library.open, open];
+    for (const [at, openStore] of releases.entries()) {
+      const store = await openStore({ directory, valueCompression: 'gzip' });
+      expect([...store.keys()].sort()).toEqual(releases.slice(0, at).map((_, written) => `key${written}`));
+      await store.set(`key${at}`, 'value '.repeat(1000));
+      // Tests both the log and a snapshot.
+      if (at % 2 === 1) await store.snapshot();
+      await store.close();
+    }
+  },
+);
 
 test.each(WITH_BUDGETS)(
   'in format $format, commands that visit large values have the same effects and prices',
