@@ -51,6 +51,9 @@ export interface TargetCapabilities {
   readonly bySlot?: boolean;
   /** Bytes of data that the target has memory for, if that is known. */
   readonly freeBytes?: number | null;
+  readonly requestBytesMax?: number;
+  /** How far the target's clock is ahead of this machine's. */
+  readonly clockOffsetMs?: number;
   /** Resolves to the reason why the target does not have this database; null if it has it. */
   missingCapacity(database: number): Promise<string | null>;
 }

@@ -2,6 +2,7 @@
 import { CommandError } from '../../common/command-error.ts';
 import { inflected } from '../../files/plurals.ts';
 import { quoted } from '../../formats/format.ts';
+import { requireHarmlessSkew } from '../../transfer/check/skew.ts';
 import type { ClusterLink } from '../../transfer/cluster/cluster-link.ts';
 import { statusOf } from '../../transfer/cluster/copier.ts';
 import { catchUp, isCopierSilent } from '../../transfer/cutover/catch-up.ts';
@@ -17,6 +18,9 @@ const NAMED_MAX = 20;
 
 export async function compareAndReport(redis: Redis, link: ClusterLink, flags: CompareFlags): Promise<void> {
   const sides = await sidesOf(redis, link);
+  await requireHarmlessSkew({ ...sides, isByScan: true, isLossy: true }, (warning) =>
+    note(`warning: ${warning}`),
+  );
   const progress = new Progress('comparing', await sides.source.size());
   const found = await compare(sides, (keys) => progress.advance(keys, keys)).finally(() => progress.end());
   const mayPause = flags.pause && found.isComplete && sides.catchUp !== null;

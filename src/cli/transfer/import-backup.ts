@@ -44,7 +44,12 @@ export async function importBackup(
       for (const { database } of selectedKeys(loaded.store, options)) databases.add(database);
       await checkDatabases([...databases], options, abilities);
       const target = await connect(abilities);
-      const importer = new KeyImporter(new Steps(target, abilities.bySlot === true), options, counts);
+      const importer = new KeyImporter(
+        new Steps(target, abilities.bySlot === true),
+        options,
+        counts,
+        abilities.clockOffsetMs,
+      );
       try {
         await importer.import(loaded.store);
       } finally {

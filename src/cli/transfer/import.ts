@@ -61,7 +61,10 @@ export async function importFile(
     );
   const target = await connect(whole.abilities);
   const steps = new Steps(target, whole.abilities.bySlot === true);
-  const held = new PostponedExpiries(Date.now(), whole.abilities.bySlot);
+  const held = new PostponedExpiries(
+    Date.now() + (whole.abilities.clockOffsetMs ?? 0),
+    whole.abilities.bySlot,
+  );
   const tally = new Tally(whole);
   let run = 0;
   let signal = null as NodeJS.Signals | null;

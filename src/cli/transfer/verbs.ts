@@ -19,6 +19,7 @@ import type { TargetFlags } from '../target/options.ts';
 import { type ClientTarget, clientTargetOf } from '../target/target.ts';
 import { note } from '../visible.ts';
 import { readFlag, readPath } from '../../server/config/values.ts';
+import { warnOfSkew } from '../../transfer/check/skew.ts';
 import { abilitiesOf } from '../../transfer/cluster/abilities.ts';
 import { ClusterLink } from '../../transfer/cluster/cluster-link.ts';
 import { EvictionCheck } from '../../transfer/cluster/eviction-check.ts';
@@ -140,8 +141,15 @@ async function runImport(run: Import, flags: ImportFlags): Promise<void> {
       },
     };
   };
+  const inspect = async (): Promise<TargetCapabilities> => {
+    const link = await openLink();
+    return {
+      ...(await abilitiesOf(link)),
+      clockOffsetMs: await warnOfSkew((requests) => link.ask(requests), note),
+    };
+  };
   try {
-    await run(toDatabase ?? target.database ?? null, connect, async () => abilitiesOf(await openLink()));
+    await run(toDatabase ?? target.database ?? null, connect, inspect);
   } finally {
     for (const link of asked) await link.close();
   }
@@ -216,6 +224,7 @@ async function exportToFile(file: string, flags: ExportFlags): Promise<void> {
       : await ClusterLink.to(target.addresses[0], target);
   const opened: Connection[] = [];
   try {
+    if (source instanceof ClusterLink) await warnOfSkew((requests) => source.ask(requests), note);
     const origin =
       source instanceof ClusterLink
         ? await serverOrigin(source, opened, note)

@@ -51,8 +51,11 @@ export class KeyImporter {
   readonly #steps: Steps;
   readonly #selection: Selection;
   readonly #counts: KeyCounts;
+  readonly #clockOffsetMs: number;
 
-  constructor(steps: Steps, selection: Selection, counts: KeyCounts) {
+  /** `clockOffsetMs`: that of the target, whose time decides which keys have expired. */
+  constructor(steps: Steps, selection: Selection, counts: KeyCounts, clockOffsetMs = 0) {
+    this.#clockOffsetMs = clockOffsetMs;
     this.#steps = steps;
     this.#selection = selection;
     this.#counts = counts;
@@ -70,7 +73,7 @@ export class KeyImporter {
     for (const each of selectedKeys(store, this.#selection)) {
       const { image } = each;
       const isLeased = image.lease !== 0 || typeOf(image.value) === 'lock';
-      if (isLeased || isExpired(image, Date.now())) {
+      if (isLeased || isExpired(image, Date.now() + this.#clockOffsetMs)) {
         this.#counts[isLeased ? 'leased' : 'expired'] += 1;
         continue;
       }

@@ -22,6 +22,8 @@ import { checkBacklog } from './backlog.ts';
 import { checkClients } from './clients.ts';
 import { Findings } from './findings.ts';
 import { checkWayIn, whyNoExport, whyNoReads } from './permissions.ts';
+import { checkSkew } from './skew.ts';
+import { checkValueSizes, MEASURED_SHARE } from './value-sizes.ts';
 
 /** Settings that change what applications see. */
 const SETTINGS: readonly string[] = ['maxmemory-policy', 'notify-keyspace-events'];
@@ -45,7 +47,12 @@ export interface CheckedImport {
   readonly redis: Redis;
   readonly link: ClusterLink;
   readonly abilities: TargetCapabilities;
-  readonly flags: { readonly scan?: true; readonly lossy?: true; readonly replace?: true };
+  readonly flags: {
+    readonly scan?: true;
+    readonly lossy?: true;
+    readonly replace?: true;
+    readonly check?: true;
+  };
 }
 
 interface Check extends CheckedImport {
@@ -54,7 +61,7 @@ interface Check extends CheckedImport {
   readonly found: Findings;
 }
 
-/** Checks only the way in, for an import that has passed the other checks at its start. */
+/** Checks only the way in and the clocks, for an import that has passed the other checks at its start. */
 export async function checkResumption(subject: CheckedImport): Promise<Findings> {
   return (await begin(subject)).found;
 }
@@ -66,6 +73,7 @@ export async function preflight(subject: CheckedImport): Promise<Findings> {
   await checkCapacity(check);
   checkFreeMemory(check);
   await found.examine('the types of the keys', () => checkTypes(check));
+  await found.examine('the sizes of the values', () => checkSizes(check));
   await found.examine('function libraries', () => checkLibraries(check));
   checkUsage(check);
   for (const name of SETTINGS) await found.examine(`the settings: ${name}`, () => checkSetting(check, name));
@@ -85,7 +93,7 @@ export async function preflight(subject: CheckedImport): Promise<Findings> {
 }
 
 async function begin(subject: CheckedImport): Promise<Check> {
-  const { redis, flags } = subject;
+  const { redis, link, flags } = subject;
   const [infos, found] = [await redis.each((node) => node.info('everything')), new Findings()];
   const [version = '', valkey] = ['redis_version', 'valkey_version'].map((field) => infos[0]?.get(field));
   const product = valkey === undefined ? `Redis ${version}` : `Valkey ${valkey}`;
@@ -96,6 +104,8 @@ async function begin(subject: CheckedImport): Promise<Check> {
   found.source = `${product}${servers}, ${formatCounted(await DataSet.ofRedis(redis).size(), 'key')}`;
   await checkWayIn(redis, version, flags.scan === true, found);
   if (await redis.isResharding()) found.errors.push(RESHARDED);
+  const [source, target] = [DataSet.ofRedis(redis), DataSet.ofCluster(link)];
+  await checkSkew({ source, target, isByScan: flags.scan === true, isLossy: flags.lossy === true }, found);
   return { ...subject, infos, found };
 }
 
@@ -163,6 +173,14 @@ async function checkTypes({ redis, infos, flags, found }: Check): Promise<void> 
             );
         }
       }
+}
+
+async function checkSizes({ redis, abilities, infos, flags, found }: Check): Promise<void> {
+  const { requestBytesMax = Infinity } = abilities;
+  if (requestBytesMax === Infinity) throw new CommandError("the cluster's max-request-bytes can't be read");
+  if (infos.every((info) => Number(info.get('used_memory')) < MEASURED_SHARE * requestBytesMax)) return;
+  const keysMax = flags.check === true ? Infinity : SAMPLED_KEYS_MAX;
+  await checkValueSizes(DataSet.ofRedis(redis), { requestBytesMax, keysMax }, found);
 }
 
 async function checkLibraries({ redis, found }: Check): Promise<void> {

@@ -45,6 +45,7 @@ export async function abilitiesOf(link: ClusterLink): Promise<TargetCapabilities
   return {
     foreign: !isKvorum,
     bySlot,
+    requestBytesMax: bytesMax,
     // A node knows only the memory of its own shard.
     freeBytes: hasShards ? null : freeBytesIn(memory, isKvorum ? 'used_memory_dataset' : 'used_memory'),
     objection(args) {

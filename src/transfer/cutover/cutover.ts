@@ -7,6 +7,7 @@ import { CommandError } from '../../common/command-error.ts';
 import { quoted } from '../../formats/format.ts';
 import { checkClients } from '../check/clients.ts';
 import { Findings } from '../check/findings.ts';
+import { requireHarmlessSkew } from '../check/skew.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { LEFT_OUT, positionOf, statusOf, transferCall, type TransferStatus } from '../cluster/copier.ts';
 import { LeftOutKeys } from '../cluster/left-out.ts';
@@ -18,7 +19,7 @@ import { isPaused } from '../redis/fence.ts';
 import { failureOf } from '../redis/node.ts';
 import type { Redis } from '../redis/redis.ts';
 import { Service } from '../redis/service.ts';
-import { formatCounted } from '../reporter.ts';
+import { formatCounted, type Note } from '../reporter.ts';
 import { actionFor, type Direction } from '../state-machine.ts';
 import { catchUp } from './catch-up.ts';
 import { exportProcedure, type Procedure, importProcedure, requireSameRedis } from './procedures.ts';
@@ -103,6 +104,7 @@ class Cutover {
   async run(): Promise<CutoverResult> {
     const [redis, options] = [this.#redis, this.#options];
     const { link, direction, flags, note } = options;
+    await this.#requireClocks((warning) => note(`warning: ${warning}`));
     await approach(link, redis, LAG_MS_MAX);
     const suspects = this.#isByScan || flags.compare === false ? [] : await this.#compare();
     return Service.with(redis, async (service) => {
@@ -120,6 +122,12 @@ class Cutover {
       await approach(link, redis, LAG_MS_MAX);
       return { seconds: await this.#moveWrites(procedure, suspects), complete: this.#isComplete };
     });
+  }
+
+  /** Returns whether --lossy has accepted that keys expire early. */
+  #requireClocks(warn: Note): Promise<boolean> {
+    const isLossy = this.#options.flags.lossy === true;
+    return requireHarmlessSkew({ ...this.#sides, isByScan: this.#isByScan, isLossy }, warn);
   }
 
   /** Returns the keys that have to be read again while writes are stopped. */
@@ -170,6 +178,9 @@ class Cutover {
       await procedure.drain(this.#name, check);
       const status = await requireSameRedis(this.#redis, this.#options);
       this.#isComplete &&= positionOf(status, LEFT_OUT) === undefined;
+      // A clock may have jumped during the comparison, or the first TTL may have been set.
+      const losesKeys = await this.#requireClocks(() => {});
+      this.#isComplete &&= !losesKeys;
       this.#rejectDifferentKeys(await readAgain(this.#sides, suspects, null));
       check();
       const sealed = await procedure.seal();

@@ -7,6 +7,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { SKEW_MS_MAX } from './clocks.ts';
 import { type DataSet, librariesAt } from './data-set.ts';
 import { differences, fingerprintsOf } from './differences.ts';
 import { differenceOf, type Fingerprint } from './fingerprint.ts';
@@ -120,17 +121,16 @@ export async function readAgain(
   suspects: readonly Suspect[],
   wait: (() => Promise<void>) | null,
 ): Promise<Suspect[]> {
-  const time = async (): Promise<number> => Math.max(...(await Promise.all([source.time(), target.time()])));
   const different: Suspect[] = [];
   for (let [open, aheadMs] = [suspects, HORIZON_MS]; open.length > 0; ) {
-    const startedAt = await time();
+    const startedAt = await commonTime(source, target);
     const horizon = startedAt + aheadMs;
     const before = await read(source, open, horizon);
     await wait?.();
     const copies = await read(target, open, horizon);
     const unequal = open.filter((suspect) => differenceOf(before.get(suspect), copies.get(suspect)) !== null);
     const after = await read(source, unequal, horizon);
-    const endedAt = await time();
+    const endedAt = await commonTime(source, target);
     // If the reads have passed the horizon, an expiry may explain a difference.
     const expired: Suspect[] = [];
     for (const suspect of unequal) {
@@ -149,6 +149,15 @@ export async function readAgain(
     [open, aheadMs] = [expired, 2 * Math.max(aheadMs, endedAt - startedAt)];
   }
   return different;
+}
+
+/**
+ * Returns the time of the clock that is furthest ahead, within the accepted skew. What has expired only by a
+ * later clock is still alive at the source, so the target must have it.
+ */
+async function commonTime(source: DataSet, target: DataSet): Promise<number> {
+  const [sources, targets] = await Promise.all([source.times(), target.times()]);
+  return Math.min(Math.max(...sources, ...targets), Math.min(...sources) + SKEW_MS_MAX);
 }
 
 async function read(

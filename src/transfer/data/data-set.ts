@@ -21,8 +21,12 @@ import type { Redis } from '../redis/redis.ts';
 
 /** Databases that one pipeline counts. */
 const DATABASES_PER_STEP = 32;
+/** The counts of INFO keyspace: keys with a TTL, and hashes with TTLs of fields in Redis and in Valkey. */
+const HAS_TTLS = /\b(?:expires|subexpiry|keys_with_volatile_items)=[1-9]/;
 
 interface Part {
+  /** For messages. */
+  readonly name: string;
   readonly slots: Ranges;
   readonly ask: Read;
 }
@@ -55,7 +59,11 @@ export class DataSet {
 
   /** `askOf`: returns the function that sends requests to a primary. */
   static ofRedis(redis: Redis, askOf = (node: RedisNode): Read => node.ask): DataSet {
-    const parts = redis.primaries.map(({ slots, node }) => ({ slots, ask: askOf(node) }));
+    const parts = redis.primaries.map(({ slots, node }) => ({
+      name: `Redis at ${node.name}`,
+      slots,
+      ask: askOf(node),
+    }));
     const pause: Servers['pause'] = async (request) =>
       (await Promise.all(parts.map(({ ask }) => ask([request])))).flat();
     return new DataSet({ name: 'Redis', parts, isRedisCluster: redis.isCluster, pause }, async () => {
@@ -72,7 +80,7 @@ export class DataSet {
 
   static ofCluster(link: ClusterLink): DataSet {
     const ask: Read = (requests) => link.ask(requests);
-    const parts = [{ slots: ALL_SLOTS, ask }];
+    const parts = [{ name: 'the cluster', slots: ALL_SLOTS, ask }];
     const pause: Servers['pause'] = (request) => pauseNodes(link, request);
     // INFO may be stale on a follower.
     return new DataSet({ name: 'the cluster', parts, isRedisCluster: false, pause }, async () => {
@@ -104,12 +112,20 @@ export class DataSet {
 
   /** Reads the keys, in groups of limited size. */
   async *read(database: number, keys: readonly string[], purpose: Purpose): AsyncGenerator<Group> {
-    for (const [part, own] of this.byPart(keys)) {
-      const read = inDatabase(part.ask, database);
-      const expiry = this.#expirySources.get(part) ?? (await expirySourceOf(read, own[0] ?? ''));
-      this.#expirySources.set(part, expiry);
-      yield* readKeys(read, own, expiry, purpose);
-    }
+    for (const [part, own] of this.byPart(keys))
+      yield* readKeys(inDatabase(part.ask, database), own, await this.expirySourceAt(part), purpose);
+  }
+
+  async expirySourceAt(part: Part): Promise<ExpirySource> {
+    const expiry = this.#expirySources.get(part) ?? (await expirySourceOf(part.ask, keyIn(part.slots)));
+    this.#expirySources.set(part, expiry);
+    return expiry;
+  }
+
+  /** Whether any key or hash field may have a TTL. */
+  async hasTtls(): Promise<boolean> {
+    const infos = await Promise.all(this.parts.map(({ ask }) => ask([['INFO', 'keyspace']])));
+    return infos.some(([info]) => typeof info !== 'string' || HAS_TTLS.test(info));
   }
 
   /**
@@ -127,9 +143,13 @@ export class DataSet {
       }
   }
 
-  /** Returns the time of the clock that is furthest ahead. */
-  async time(): Promise<number> {
-    return Math.max(...(await Promise.all(this.parts.map(({ ask }) => timeOf(ask)))));
+  /** Returns the time of each part, by the clock that the expiry times of {@link read} refer to. */
+  times(): Promise<number[]> {
+    return Promise.all(
+      this.parts.map(async (part) =>
+        (await this.expirySourceAt(part)) === 'local clock' ? Date.now() : timeOf(part.ask),
+      ),
+    );
   }
 
   /** Returns false if a server has rejected the pause. */
@@ -163,6 +183,10 @@ export class DataSet {
         if (!loads.has(name)) loads.set(name, ['FUNCTION', 'LOAD', code]);
     return [['FUNCTION', 'FLUSH'], ...loads.values()];
   }
+}
+
+function keyIn(slots: Ranges): string {
+  for (let number = 0; ; number++) if (contains(slots, keySlot(String(number)))) return String(number);
 }
 
 /** Returns the code of one server's function libraries, sorted. */

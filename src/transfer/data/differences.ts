@@ -36,7 +36,7 @@ export async function* differences(
   const databases = new Set([...(await source.sizes()).keys(), ...(await target.sizes()).keys()]);
   for (const database of databases) {
     for await (const page of source.keys(database)) {
-      const now = await source.time();
+      const now = Math.min(...(await source.times()));
       const [a, b] = await Promise.all([
         fingerprintsOf(source, database, page, now),
         fingerprintsOf(target, database, page, now),

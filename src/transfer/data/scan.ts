@@ -5,7 +5,7 @@
 import type { Command } from '../../formats/commands.ts';
 import { type Entry, quoted } from '../../formats/format.ts';
 import { CommandError } from '../../common/command-error.ts';
-import { fieldsOf, itemsOf, type Reply, ReplyError, accepted } from '../../resp-client/replies.ts';
+import { fieldsOf, infoOf, itemsOf, type Reply, ReplyError, accepted } from '../../resp-client/replies.ts';
 
 const SCAN_COUNT = '1000';
 /** Keys read at a time; fewer if they are large. */
@@ -54,9 +54,17 @@ export function unreadable(key: string, { text }: ReplyError): CommandError {
   return new CommandError(`${quoted(key)} can't be read: ${text}`);
 }
 
-/** Returns the server's time in ms since 1970; that of this machine if it rejects TIME. */
+/** Returns the server's time in ms since 1970; that of this machine if it does not tell. */
 export async function timeOf(read: Read): Promise<number> {
-  return timeIn((await read([['TIME']]))[0]);
+  return (await serverTimeOf(read)) ?? Date.now();
+}
+
+/** Returns null if neither TIME nor INFO tells the time. */
+export async function serverTimeOf(read: Read): Promise<number | null> {
+  const [time] = await read([['TIME']]);
+  if (itemsOf(time).length > 0) return timeIn(time);
+  const microseconds = Number(infoOf((await read([['INFO', 'server']]))[0]).get('server_time_usec'));
+  return microseconds > 0 ? Math.floor(microseconds / 1000) : null;
 }
 
 function timeIn(reply: Reply | undefined): number {
@@ -71,7 +79,9 @@ export type ExpirySource = 'absolute' | 'server clock' | 'local clock';
 
 /** `key`: any key that the server is responsible for. */
 export async function expirySourceOf(read: Read, key: string): Promise<ExpirySource> {
-  if (!((await read([['PEXPIRETIME', key]]))[0] instanceof ReplyError)) return 'absolute';
+  const [time] = await read([['PEXPIRETIME', key]]);
+  // Redis checks the permission for a command before that for its key.
+  if (!(time instanceof ReplyError) || /^NOPERM .* to access/.test(time.text)) return 'absolute';
   return (await read([['TIME']]))[0] instanceof ReplyError ? 'local clock' : 'server clock';
 }
 

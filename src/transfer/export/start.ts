@@ -3,6 +3,7 @@ import { CommandError } from '../../common/command-error.ts';
 import { nameOf } from '../../resp-client/address.ts';
 import type { Attempt } from '../attempt.ts';
 import { requireWritesAccepted, whyNoExport } from '../check/permissions.ts';
+import { requireHarmlessSkew } from '../check/skew.ts';
 import { DIVERGED } from '../../store/shard/transfer-phase.ts';
 import { LEFT_OUT, positionOf, type TransferStatus } from '../cluster/copier.ts';
 import { contentsAtRisk } from '../data/contents-at-risk.ts';
@@ -19,6 +20,7 @@ import { removeFence } from '../redis/release.ts';
 /** Starts the copier, and makes Redis writable. Throws before any change if Redis must not be overwritten. */
 export async function startExport(attempt: Attempt): Promise<WriteAudit> {
   const { redis, before, clusterId, copier, reporter, mayReplace } = attempt;
+  if (attempt.isFirst) await requireClocks(attempt);
   let counters = await countersOf(redis);
   const identity = await Identity.of(redis, clusterId, counters);
   const reason = before === null ? '' : await whyNotCurrent(attempt, before, identity);
@@ -43,6 +45,13 @@ export async function startExport(attempt: Attempt): Promise<WriteAudit> {
   }
   await audit.save();
   return audit;
+}
+
+async function requireClocks({ redis, link, flags, reporter }: Attempt): Promise<void> {
+  const [source, target] = [DataSet.ofCluster(link), DataSet.ofRedis(redis)];
+  await requireHarmlessSkew({ source, target, isByScan: false, isLossy: flags.lossy === true }, (warning) =>
+    reporter.warn(warning),
+  );
 }
 
 /** Returns why Redis may lack more than the changes that the cluster has tracked; null if it does not. */
