@@ -82,6 +82,14 @@ test.each<[string, number, (store: Store) => unknown]>([
     },
   ],
   [
+    'a script that needs more than 64 MiB',
+    12,
+    (store) => {
+      const script = "local s, t = ('x'):rep(2^20), {} for i = 1, 70 do t[i] = s .. i end";
+      return store.execute(['EVAL', `${script} redis.call('INCR', 'a')`, 0]);
+    },
+  ],
+  [
     'a function and a snapshot',
     6,
     (store) => {

@@ -53,7 +53,7 @@ describe.runIf(present('redis-server', serverVersion('redis-server') !== ''))('a
     await send(redis, ...lines('HEXPIRE hash 1000 FIELDS 1 short'));
     expect(await transfer.fail('compare')).toContain('has different values');
     expect(await transfer.fail('import', '--cutover')).toMatch(CLUSTER_AHEAD);
-    await send(redis, ...lines('HPERSIST hash FIELDS 1 short'));
+    await send(redis, ...lines('DEL hash', 'SET plain v'));
     expect(await transfer.run('import', '--cutover')).toContain('has all of them');
   });
 
