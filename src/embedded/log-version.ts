@@ -12,7 +12,6 @@ import { BatchEncoder } from '../store/encoding/batch.ts';
 import { tooNew } from '../store/encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { EVAL_SCRIPTS_MAX } from '../store/replicated/eval-scripts.ts';
-import { STEP_LIMIT_SETTING } from '../store/replicated/settings.ts';
 import { cachedScript, cachedScriptCount } from '../store/scripts/cache.ts';
 import { sha1OfScript } from '../store/scripts/sha1.ts';
 import { functionIndex } from '../store/scripts/function-index.ts';
@@ -77,14 +76,10 @@ export function versionAfterRestore(current: number, ofSnapshot: number): number
 }
 
 /** Returns the next version whose limits may let a stopped write finish; the current one if there is none. */
-export function versionAfterStop({ format, meta }: StateMachine, { reason, text }: RequestStopped): number {
+export function versionAfterStop({ format }: StateMachine, { reason, text }: RequestStopped): number {
   if ((reason === 'steps' || reason === 'work') && format < FORMAT_OF.layoutIndependentCharges)
     return Math.max(format + 1, FORMAT_OF.scriptStepLimit);
-  const isLargeScript =
-    reason === 'steps'
-      ? meta.get('settings', STEP_LIMIT_SETTING) === undefined
-      : OUT_OF_SCRIPT_MEMORY.test(text);
-  return isLargeScript ? Math.max(format, FORMAT_OF.largeScripts) : format;
+  return OUT_OF_SCRIPT_MEMORY.test(text) ? Math.max(format, FORMAT_OF.largeScripts) : format;
 }
 
 /** Returns the log format version in which the call has to run: the store's current one, or a newer one. */
