@@ -612,7 +612,15 @@ export class Lua {
 
   #grow(bytes: number): void {
     const { memory } = this.#internals;
-    memory.grow(Math.ceil((bytes - memory.buffer.byteLength) / PAGE_BYTES));
+    try {
+      memory.grow(Math.ceil((bytes - memory.buffer.byteLength) / PAGE_BYTES));
+    } catch (cause) {
+      // The script must not get an error, because other nodes may have the memory.
+      throw new Error(
+        `the operating system denied the Lua interpreter ${bytes} bytes; let the process use its whole --memory (ulimit -d, vm.overcommit_memory)`,
+        { cause },
+      );
+    }
     this.#grown = true;
     this.#bytes = Buffer.from(memory.buffer);
     this.#words = new Uint32Array(memory.buffer);

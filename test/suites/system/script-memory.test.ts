@@ -20,3 +20,17 @@ test('a node releases the memory of a large script, also of one that it has stop
   }
   expect(memoryOf(node, 'VmHWM')).toBeLessThan(320);
 });
+
+test.each([
+  `string.find('a', string.rep('*', 2^26))`,
+  `cjson.encode(string.rep('\\0', 2^26))`,
+  `cjson.decode('"' .. string.rep('\\\\n', 2^24) .. '"')`,
+  `string.format('%q', string.rep('\\0', 2^26))`,
+  `return {err = string.rep('a\\n', 2^25)}`,
+])('a node survives the longest input of a library function: %s', async (script) => {
+  const node = await (await startCluster(1, ['--memory', '640mb'])).leader();
+  const client = await connectTo(node);
+  await client.sendRaw([['EVAL', script, '0']]);
+  expect(await client.call('SET', 'a', '1')).toBe('OK');
+  expect(memoryOf(node, 'VmHWM')).toBeLessThan(700);
+});

@@ -215,6 +215,13 @@ const rep: HostFunction = (lua, state) => {
   return 1;
 };
 
+/** Stops at the limit, because an array of all matches could fill the heap. */
+function isTooComplex(pattern: string): boolean {
+  const items = pattern.matchAll(RECURSIVE_ITEMS);
+  for (let count = 0; count <= PATTERN_ITEMS_MAX; count++) if (items.next().done === true) return false;
+  return true;
+}
+
 /**
  * Wraps a pattern-matching function to limit the pattern's complexity. `plainArg`: the position of the
  * argument that disables pattern matching.
@@ -226,8 +233,7 @@ function matching(name: string, plainArg: number | null): HostFunction {
     if (api.lua_type(state, 2) !== TYPE.string || api.lua_objlen(state, 2) <= PATTERN_ITEMS_MAX)
       return lua.callBuiltin(state, name);
     const plain = plainArg !== null && api.lua_toboolean(state, plainArg) !== 0;
-    const items = plain ? 0 : (lua.string(state, 2).match(RECURSIVE_ITEMS)?.length ?? 0);
-    if (items > PATTERN_ITEMS_MAX) lua.fail(state, 'pattern too complex');
+    if (!plain && isTooComplex(lua.string(state, 2))) lua.fail(state, 'pattern too complex');
     return lua.callBuiltin(state, name);
   };
 }
