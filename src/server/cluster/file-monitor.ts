@@ -74,7 +74,9 @@ export class FileMonitor {
    */
   usersProblem(store: MonitoredEngine['store']): string | null {
     this.#read();
-    if (this.#ofFile.problem !== null || !this.#hasDeclaredUsers) return this.#ofFile.problem;
+    // The problem may quote a line that has a password.
+    if (this.#ofFile.problem !== null) return 'the file has an error, which kvorum doctor shows';
+    if (!this.#hasDeclaredUsers) return null;
     return (
       this.#declarations?.differences(store, this.#users).find(({ kind }) => kind === 'users')?.text ?? null
     );
