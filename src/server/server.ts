@@ -336,6 +336,9 @@ class Server {
     if (!driver.onlyVoter) preloadValidation();
     meter.onProgress = driver.whileBusy;
     meter.onStepLimit = driver.activity.stopped;
+    meter.onWatchLimit = driver.activity.hitWatchLimit;
+    driver.activity.onWatchLimit = (caller) =>
+      this.#limits.add({ cause: 'watch_history', detail: 'EXEC failed as a precaution' }, caller, 'EXEC');
     this.#users.attach(driver);
     this.#fileMonitor?.attach(driver);
     this.#retainChanges(api.attach(driver, store, wal.identity.clusterId), notes, beginning === null);

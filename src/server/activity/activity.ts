@@ -108,6 +108,8 @@ export class Activity {
   stoppedRequests = 0;
   /** Called before CONFIG RESETSTAT resets any statistics of this node. */
   beforeReset: (() => void) | null = null;
+  /** Called for a transaction of this node that has failed at the limit of the removal history. */
+  onWatchLimit: ((caller: Caller) => void) | null = null;
   /** Set while a sample is being taken. */
   traffic: TrafficSample | null = null;
   /** The latest session of HOTKEYS, and the same while it is active. */
@@ -138,6 +140,7 @@ export class Activity {
   #transactionAt: number | null = null;
   /** Whether the running request was stopped at a step limit, which puts it into SLOWLOG. */
   #isStopped = false;
+  #hasHitWatchLimit = false;
 
   constructor(clock: CpuClock & Pick<Clock, 'wall'>, logger: Pick<Logger, 'info' | 'warn'> | null = null) {
     this.#clock = clock;
@@ -261,7 +264,8 @@ export class Activity {
     // The command that was stopped has not been timed.
     if (this.#isStopped) this.#clockReadAt = this.#clock.monotonic();
     this.reportTransaction(calls, caller, this.#clockReadAt - startedAt, this.#isStopped);
-    this.#isStopped = false;
+    if (this.#hasHitWatchLimit) this.onWatchLimit?.(caller);
+    this.#isStopped = this.#hasHitWatchLimit = false;
   }
 
   /** Reports a transaction if it has stalled this node, or was stopped at a step limit. */
@@ -277,6 +281,10 @@ export class Activity {
   /** Called when the store stops a request at a step limit. */
   readonly stopped = (): void => {
     if (this.#isRunning) this.#isStopped = true;
+  };
+
+  readonly hitWatchLimit = (): void => {
+    this.#hasHitWatchLimit = this.#transactionAt !== null;
   };
 
   /** Called when the running command continues as another command. Only that other command is counted. */

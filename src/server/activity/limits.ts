@@ -17,6 +17,7 @@ export type LimitCause =
   | 'script_steps'
   | 'script_memory'
   | 'script_queue'
+  | 'watch_history'
   | 'busy'
   | 'client_memory'
   | 'unread_output'
@@ -92,6 +93,11 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     summary: 'a script is rejected because others took too many steps',
     remedy: 'find the slow scripts with SLOWLOG GET, and let clients retry',
     errors: ['BUSY other scripts sent at the same time took too many steps'],
+  },
+  watch_history: {
+    summary: 'too many keys were removed or migrated while a missing key was watched',
+    remedy: 'retry the transaction, send EXEC sooner after WATCH, or delete fewer keys at a time',
+    errors: [],
   },
   busy: {
     summary: 'too many requests are in flight',

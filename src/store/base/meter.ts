@@ -94,6 +94,8 @@ class Meter {
   onProgress: () => void = () => undefined;
   /** A hook that is called when a request or script is stopped at its step limit. */
   onStepLimit: () => void = () => undefined;
+  /** A hook that is called when a watch fails only because the removal history cannot decide it. */
+  onWatchLimit: () => void = () => undefined;
   #unreported = 0;
   #unreportedSteps = 0;
 

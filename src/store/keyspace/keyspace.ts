@@ -45,8 +45,11 @@ export const UNSETTLED: number = Number.MAX_SAFE_INTEGER;
 /** Estimated memory of a key on the heap with a TTL, and of an empty keyspace. */
 const KEY_BYTES = 192;
 const KEYSPACE_BYTES: number = 192 * 1024;
-/** A flush or swap of more keys enters the removal history as whole buckets, which bounds its time. */
-const LISTED_KEYS_MAX: number = BUCKET_COUNT;
+/**
+ * A flush or swap of more keys enters the removal history as whole buckets, which bounds its time. A key is
+ * flushed only once, but can be swapped again and again.
+ */
+const LISTED_KEYS_MAX = { flush: 4096, swap: 64 } as const;
 
 /**
  * A point-in-time view of the keys (see `view.ts`). It is notified before every change, so that it can keep
@@ -289,7 +292,9 @@ export class Keyspace {
     if (version % 2 === 0 || watched % 2 === 0) return false;
     const since = (watched - 1) / 2;
     if ((this.peek(key)?.version ?? 0) > since) return false;
-    return !this.#shared.removalHistory.mayInclude(key, fnv1a(key), this.database, since);
+    const wasRemoved = this.#shared.removalHistory.includes(key, fnv1a(key), this.database, since);
+    if (wasRemoved === null) meter.onWatchLimit();
+    return wasRemoved === false;
   }
 
   /** Returns the number of the last write that changed the value at this entry's key, including by SWAPDB. */
@@ -474,7 +479,7 @@ export class Keyspace {
     for (const view of this.#views) view.beforeClear();
     // Set the removal versions as if every key had just been written. Finding each bucket's actual highest
     // version would require visiting every key.
-    this.#raiseRemovalsOf(this);
+    this.#raiseRemovalsOf(this, LISTED_KEYS_MAX.flush);
     const { table, size } = this;
     this.#table = this.newTable();
     this.#parts = new PartExpiries();
@@ -498,18 +503,19 @@ export class Keyspace {
     other.swappedAt = this.writeNumber;
     [this.#removals, other.#removals] = [other.#removals, this.#removals];
     for (const keyspace of [this, other]) {
-      this.#raiseRemovalsOf(keyspace);
-      other.#raiseRemovalsOf(keyspace);
+      this.#raiseRemovalsOf(keyspace, LISTED_KEYS_MAX.swap);
+      other.#raiseRemovalsOf(keyspace, LISTED_KEYS_MAX.swap);
     }
   }
 
   /** Records that the current write removes the keys that a keyspace has. */
-  #raiseRemovalsOf({ table, size }: Keyspace): void {
-    const listsKeys = size <= LISTED_KEYS_MAX && this.#shared.format >= FORMAT_OF.removalHistory;
+  #raiseRemovalsOf({ table, size }: Keyspace, listedMax: number): void {
+    const listsKeys = size <= listedMax && this.#shared.format >= FORMAT_OF.removalHistory;
     for (let bucket = 0; (bucket = table.nextOccupied(bucket)) < BUCKET_COUNT; bucket++) {
       if (!listsKeys) this.#raiseRemoval(null, bucket);
       else
         for (const key of table.sortedKeysOf(bucket)) {
+          meter.progress(keySteps(key));
           const hash = fnv1a(key);
           const entry = table.get(key, hash) as Entry;
           this.#raiseRemoval(key, hash, isExpired(entry, this.usage.now) ? entry.version : this.writeNumber);

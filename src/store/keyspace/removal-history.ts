@@ -80,18 +80,21 @@ export class RemovalHistory {
     return segment;
   }
 
-  /** Whether the key may be among those that have raised its bucket's removal version above `since`. */
-  mayInclude(key: string, hash: number, database: number, since: number): boolean {
+  /**
+   * Whether the key is among those that have raised its bucket's removal version above `since`; null if that
+   * is unknown.
+   */
+  includes(key: string, hash: number, database: number, since: number): boolean | null {
     const [bucket, fingerprint] = [bucketOf(hash), fingerprintOf(key, hash)];
     for (const segment of this.#segments)
       for (let at = segment.newest[bucket] ?? 0; at !== 0; at = segment.previous[at] ?? 0) {
         if (segment.at(at, FIELD.database) !== database) continue;
         const removed = segment.at(at, FIELD.fingerprint);
         if ((removed === fingerprint || removed === bucket) && segment.at(at, FIELD.version) > since)
-          return true;
+          return removed === bucket ? null : true;
         if (segment.at(at, FIELD.before) <= since) return false;
       }
-    return true;
+    return null;
   }
 
   /** Sets the point to which {@link rollBack} returns. */

@@ -82,6 +82,19 @@ test('a script that moves too many jobs is reported once, by the follower of its
   ]);
 });
 
+test('a watch that fails as a precaution is reported once, unlike a real conflict', async () => {
+  const [client, before] = [ioredisOf(await cluster.follower(), { db: 1 }), await hitsOfAll()];
+  for (const count of [1, 5000]) {
+    await client.watch('key:0');
+    await client.mset(Array.from({ length: count }, (_, at) => [`key:${at}`, '']).flat());
+    await client.flushdb();
+    expect(await client.multi().set('key:0', '').exec()).toBeNull();
+  }
+  expect(await hitsOfAll()).toBe(before + 1);
+  const leader = await cluster.leader();
+  await expect.poll(() => logged(leader).at(-1)).toMatchObject({ limit: 'watch_history', command: 'EXEC' });
+});
+
 const FORBIDDEN_CALL = ['EVAL', "redis.call('SUBSCRIBE', 'private')", '0'];
 
 test.each([
