@@ -46,7 +46,7 @@ interface Limit {
 export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
   request_size: {
     summary: 'a request or transaction is too large',
-    remedy: 'raise --max-request-bytes on all nodes, or send less at a time',
+    remedy: 'raise --max-request-bytes on all nodes (up to 128mb), or send less at a time',
     errors: [
       'ERR Protocol error: request longer than {n} bytes',
       ERRORS.transactionTooLarge,
@@ -54,7 +54,7 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     ],
   },
   request_memory: {
-    summary: 'a request needs more memory than is free',
+    summary: 'a request or script needs more memory than is free',
     remedy: 'give all nodes a larger --memory, delete keys, or do less in one request',
     errors: [
       'OOM the request needs more than the {n} bytes of memory that are free for it',
@@ -85,8 +85,8 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     errors: ['ERR script: {name} was stopped after {n} steps'],
   },
   script_memory: {
-    summary: 'a script needs too much memory',
-    remedy: 'do less in one call, or give all nodes a larger --memory and finalize any upgrade',
+    summary: 'a script exceeds the fixed limit of the interpreter',
+    remedy: 'do less in one call; below cluster version 12, finalize the upgrade',
     errors: ['ERR script: {name} was stopped: it needs more than {n} MB of memory'],
   },
   script_queue: {
@@ -202,11 +202,12 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
   },
   unsupported: {
     summary: 'a command or option is not supported',
-    remedy: 'use the alternative that the error reply names: see docs/reference/commands.md',
+    remedy: 'see the error reply, and docs/reference/commands.md',
     errors: [
       'ERR {COMMAND} is not supported: ',
       'ERR XADD with {COMMAND} is not supported: ',
       'ERR SYNC is not supported for replicas',
+      'ERR Unknown option or number of arguments for CONFIG SET',
       'ERR REPLICAOF not allowed in cluster mode',
       'ERR scripts run on all nodes at once and cannot be debugged there',
       'ERR WAITAOF cannot be used with numlocal on a node that does not lead',

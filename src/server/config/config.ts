@@ -484,7 +484,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'max-request-bytes',
     argument: '<size>',
     description:
-      'Maximum size of a client request, all arguments together. Larger requests get an error. Must be the same on every node.',
+      'Maximum size of a client request, all arguments together, up to 128mb. Larger requests get an error. Must be the same on every node.',
     default: '32mb',
     otherwise: 'one node rejects requests that the other accepts',
     // Measured: 100 MB take three nodes 4 to 5 s; with 300 MB the leader is busy beyond an election timeout.

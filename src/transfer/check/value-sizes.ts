@@ -35,7 +35,7 @@ export async function checkValueSizes(source: DataSet, limits: Limits, found: Fi
     if (count > 0)
       found.warnings.push(
         `${formatCounted(count, 'key has a value that is', 'keys have values that are')} too large for the cluster's max-request-bytes of ${sizeOf(limits.requestBytesMax)}, up to ${sizeOf(largest.bytes)} in ${largest.name}. ` +
-          'Applications could not write such a value again; raise that setting on all nodes, or split the value',
+          'Applications could not write such a value again, and the import may stop at one that is not a plain string; raise that setting on all nodes (up to 128mb), or split the value',
       );
   }
 }
