@@ -832,6 +832,7 @@ class Server {
       followerReads,
       relaxedOrder: this.#config.relaxedOrder,
       clusterEnabled: this.#config.clusterEnabled,
+      markUsersSaved: () => this.#fileMonitor?.markUsersSaved(),
       fileUsersProblem: () => this.#fileMonitor?.usersProblem(engine.store) ?? null,
       router,
       lockWaits: new LockWaits({

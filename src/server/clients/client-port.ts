@@ -102,6 +102,7 @@ export interface ClientPortOptions {
   readonly clusterEnabled?: boolean;
   /** See {@link PortSettings.fileUsersProblem}. */
   readonly fileUsersProblem?: () => string | null;
+  readonly markUsersSaved?: () => void;
   readonly logger: Logger;
   /** Shared with the HTTP port. */
   readonly limits?: LimitLog;
@@ -162,6 +163,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       relaxedOrder = false,
       clusterEnabled = true,
       fileUsersProblem = () => null,
+      markUsersSaved = () => undefined,
       tls = null,
       bursts = new AcceptBursts(),
     } = options;
@@ -209,6 +211,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       relaxedOrder,
       clusterEnabled,
       fileUsersProblem,
+      markUsersSaved,
     };
     this.statistics = {
       startedAt: this.monotonic(),

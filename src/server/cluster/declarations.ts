@@ -136,6 +136,13 @@ function ofUser(
   return { kind: 'users', text, change, args: ['ACL', 'SETUSER', name, ...rules] };
 }
 
+/** Returns a text that changes whenever a user does. */
+export function fingerprintOf(users: Users): string {
+  return JSON.stringify(
+    users.all().map(({ name, rules }) => [name, rules.flags(), [...rules.passwords], permissionsOf(rules)]),
+  );
+}
+
 /** Compares everything but the passwords. */
 function haveSameAccess(one: UserRules, other: UserRules): boolean {
   return one.flags().join() === other.flags().join() && permissionsOf(one) === permissionsOf(other);

@@ -15,7 +15,7 @@ import { ConfigError } from '../config/values.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { FileStatus } from '../status.ts';
 import type { NodeConfig } from './auto-id.ts';
-import { Declarations } from './declarations.ts';
+import { Declarations, fingerprintOf } from './declarations.ts';
 
 const POLL_MS = 1000;
 const DIFFERENCES_SHOWN_MAX = 20;
@@ -33,6 +33,7 @@ export class FileMonitor {
   #declarations: Declarations | null = null;
   /** Stays true when the last user is deleted from the file. */
   #hasDeclaredUsers = false;
+  #savedFingerprint = '';
   #ofFile: Omit<FileStatus, 'differences'> = { problem: null, changed: [], digest: null };
   /** `null` when they have to be computed again. */
   #differences: readonly string[] | null = null;
@@ -76,10 +77,20 @@ export class FileMonitor {
     this.#read();
     // The problem may quote a line that has a password.
     if (this.#ofFile.problem !== null) return 'the file has an error, which kvorum doctor shows';
-    if (!this.#hasDeclaredUsers) return null;
+    if (!this.#hasDeclaredUsers || this.#savedFingerprint === this.#fingerprint) return null;
     return (
       this.#declarations?.differences(store, this.#users).find(({ kind }) => kind === 'users')?.text ?? null
     );
+  }
+
+  /** For ACL SAVE, after which Redis's ACL LOAD has no effect until the file or a user changes. */
+  markUsersSaved(): void {
+    this.#read();
+    this.#savedFingerprint = this.#fingerprint;
+  }
+
+  get #fingerprint(): string {
+    return JSON.stringify([this.#declarations?.calls.map(({ args }) => args), fingerprintOf(this.#users)]);
   }
 
   stop(): void {

@@ -129,7 +129,7 @@ export const aclCommands: readonly LocalCommand[] = [
           const problem = port.settings.fileUsersProblem();
           if (problem !== null)
             rejectWith(
-              `ERR a file sets up only the users of a new cluster; use ACL SETUSER, ACL DELUSER or kvorum apply (${utf8Of(problem)})`,
+              `ERR ${utf8Of(problem)}; a file sets up only the users of a new cluster, so use ACL SETUSER, ACL DELUSER or kvorum apply`,
             );
           reply.ok();
         },
@@ -149,12 +149,15 @@ export const aclCommands: readonly LocalCommand[] = [
       {
         ...administrative,
         name: 'save',
-        consistency: 'node',
+        consistency: 'cluster',
         arity: 2,
         summary: 'Returns OK: users are in the log, on the disks of a majority.',
         differs: NOTHING,
-        complexity: 'O(1)',
-        run: (_session, _args, reply) => reply.ok(),
+        complexity: 'O(n) in the users and their rules',
+        run({ port }, _args, reply) {
+          port.settings.markUsersSaved();
+          reply.ok();
+        },
       },
       {
         ...administrative,

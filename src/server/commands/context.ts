@@ -194,6 +194,7 @@ export interface PortSettings {
   readonly clusterEnabled: boolean;
   /** See `FileMonitor.usersProblem`. */
   readonly fileUsersProblem: () => string | null;
+  readonly markUsersSaved: () => void;
   readonly maxClients: number;
   readonly maxRequestBytes: number;
 }

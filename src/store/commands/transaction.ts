@@ -45,7 +45,8 @@ const specs: readonly Row<TransactionCommand>[] = [
     keyUse: 'RO',
     usage: '<key> [<key> ...]',
     summary: 'Watches keys: the next EXEC fails if one of them has changed',
-    differs: 'A missing key that is created and removed again counts as unchanged.',
+    differs:
+      'For a missing key, EXEC may also fail after [very many removals](limits.md#connections-and-requests) of other keys.',
     since: '2.2.0',
     complexity: 'O(1) per key',
   },

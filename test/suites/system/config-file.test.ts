@@ -199,7 +199,7 @@ test('ACL LOAD succeeds only while the cluster has the users of the ACL file', a
   const load = async (): Promise<unknown> => (await send(node, ...lines('SET a 1', 'ACL LOAD')))[1];
   expect(await load()).toBe('OK');
   writeFileSync(users, 'mistake');
-  expect(await load()).toContain('must begin with');
+  expect(await load()).toContain('the file has an error');
   writeFileSync(users, '');
   expect(await load()).toContain('guest is only in the cluster');
   await cluster.restart(node);
@@ -207,6 +207,14 @@ test('ACL LOAD succeeds only while the cluster has the users of the ACL file', a
   expect(await load()).toContain('guest is only in the cluster');
   await call(node, 'ACL', 'DELUSER', 'guest');
   expect(await load()).toBe('OK');
+
+  await send(node, ...lines('ACL SETUSER saved', 'ACL SAVE'));
+  expect(await load()).toBe('OK');
+  await call(node, 'ACL', 'SETUSER', 'saved', 'on');
+  expect(await load()).toContain('saved is only in the cluster');
+  await call(node, 'ACL', 'SAVE');
+  writeFileSync(users, 'user edited');
+  expect(await load()).toContain('edited is only in the file');
 });
 
 test('a new shard takes the users of the first, whatever its own file declares', async () => {
