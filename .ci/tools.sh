@@ -42,6 +42,23 @@ install_engine() {
   as_root scripts/docker/engine.sh install "$CACHE/engine"
 }
 
+# Debian starts the daemon of a new package, unless policy-rc.d forbids it, and enables it for the next boot.
+# The tests start their own.
+install_debian() (
+  policy=/usr/sbin/policy-rc.d
+  enabled_units() { compgen -G '/etc/systemd/system/multi-user.target.wants/*.service'; }
+  if [ ! -e "$policy" ]; then
+    trap 'as_root rm -f "$policy"' EXIT
+    printf '#!/bin/sh\nexit 101\n' | as_root tee "$policy" >/dev/null && as_root chmod +x "$policy" || exit 1
+  fi
+  before=$(enabled_units)
+  as_root apt-get update -qq &&
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >/dev/null
+  status=$?
+  for unit in $(enabled_units | grep -vxF "$before"); do as_root rm "$unit"; done
+  exit "$status"
+)
+
 install_tools() {
   local tool missing=()
   for tool; do
@@ -52,8 +69,7 @@ install_tools() {
     esac
   done
   if [ ${#missing[@]} = 0 ]; then return; fi
-  as_root apt-get update -qq &&
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+  install_debian "${missing[@]}"
 }
 
 install_modules() {
