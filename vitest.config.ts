@@ -47,6 +47,13 @@ const PROJECTS: readonly Project[] = [
   { name: 'upgrade', include: ['test/suites/upgrade/**/*.test.ts'], ...PROCESSES },
   { name: 'system', include: ['test/suites/system/**/*.test.ts'], ...PROCESSES },
   { name: 'libraries', include: ['test/suites/libraries/*.test.ts'], ...PROCESSES },
+  {
+    name: 'programs',
+    include: ['test/suites/programs/*.test.ts'],
+    ...PROCESSES,
+    testTimeout: 300_000,
+    maxWorkers: 1,
+  },
   { name: 'console', include: ['test/suites/console/*.test.ts'], ...PROCESSES, maxWorkers: 1 },
   {
     // Containers: an image is built first, and one cluster at a time has the machine to itself.
