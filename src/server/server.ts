@@ -337,8 +337,7 @@ class Server {
     meter.onProgress = driver.whileBusy;
     meter.onStepLimit = driver.activity.stopped;
     meter.onWatchLimit = driver.activity.hitWatchLimit;
-    driver.activity.onWatchLimit = (caller) =>
-      this.#limits.add({ cause: 'watch_history', detail: 'EXEC failed as a precaution' }, caller, 'EXEC');
+    driver.activity.limits = this.#limits;
     this.#users.attach(driver);
     this.#fileMonitor?.attach(driver);
     this.#retainChanges(api.attach(driver, store, wal.identity.clusterId), notes, beginning === null);

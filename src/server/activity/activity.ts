@@ -15,6 +15,7 @@ import type { Logger } from 'pino';
 import { copyOf } from '../../store/base/latin1.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
+import type { LimitLog } from './limit-log.ts';
 import { errorCodeOf } from '../errors.ts';
 import { AuditTrail } from './audit.ts';
 import type { CpuClock } from './cpu-monitor.ts';
@@ -108,8 +109,8 @@ export class Activity {
   stoppedRequests = 0;
   /** Called before CONFIG RESETSTAT resets any statistics of this node. */
   beforeReset: (() => void) | null = null;
-  /** Called for a transaction of this node that has failed at the limit of the removal history. */
-  onWatchLimit: ((caller: Caller) => void) | null = null;
+  /** Receives the limits that no error reply shows. */
+  limits: Pick<LimitLog, 'add'> | null = null;
   /** Set while a sample is being taken. */
   traffic: TrafficSample | null = null;
   /** The latest session of HOTKEYS, and the same while it is active. */
@@ -264,7 +265,8 @@ export class Activity {
     // The command that was stopped has not been timed.
     if (this.#isStopped) this.#clockReadAt = this.#clock.monotonic();
     this.reportTransaction(calls, caller, this.#clockReadAt - startedAt, this.#isStopped);
-    if (this.#hasHitWatchLimit) this.onWatchLimit?.(caller);
+    if (this.#hasHitWatchLimit)
+      this.limits?.add({ cause: 'watch_history', detail: 'EXEC failed as a precaution' }, caller, 'EXEC');
     this.#isStopped = this.#hasHitWatchLimit = false;
   }
 

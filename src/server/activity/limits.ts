@@ -18,6 +18,7 @@ export type LimitCause =
   | 'script_memory'
   | 'script_queue'
   | 'watch_history'
+  | 'proxy_timeout'
   | 'busy'
   | 'client_memory'
   | 'unread_output'
@@ -97,6 +98,11 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
   watch_history: {
     summary: 'too many keys were removed or migrated while a missing key was watched',
     remedy: 'retry the transaction, send EXEC sooner after WATCH, or delete fewer keys at a time',
+    errors: [],
+  },
+  proxy_timeout: {
+    summary: 'the leader takes too long to reply to a forwarded request',
+    remedy: 'find the slow request with SLOWLOG GET at the leader, and divide it or send it there',
     errors: [],
   },
   busy: {

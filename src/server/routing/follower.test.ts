@@ -440,11 +440,15 @@ describe('when the leader changes', () => {
     expect(client.replies).toEqual(['-UNKNOWN']);
   });
 
-  test('an RPC to a node that is still the leader is aborted only at the RPC timeout', async () => {
+  test('an RPC to a node that is still the leader is aborted only at the RPC timeout, which is reported', async () => {
+    const add = vi.fn();
+    remote.activity.limits = { add };
+    forwarder = new Forwarder({ ...options, activity: remote.activity });
     await submit(command('INCR a'));
     await pass(29_000);
     expect(client.replies).toEqual([]);
     await pass(2_000);
+    expect(add.mock.calls).toMatchObject([[{ cause: 'proxy_timeout' }, {}]]);
     expect(client.replies).toEqual(['-UNKNOWN']);
   });
 

@@ -416,7 +416,8 @@ export class Forwarder implements GroupRoute {
       if (target.leader() === rpc.leader) rpc.replacedAt = null;
       else rpc.replacedAt ??= now;
       const replaced = rpc.replacedAt !== null && now - rpc.replacedAt > REPLACED_MS;
-      if (replaced || now - rpc.at > RPC_TIMEOUT_MS) rpc.controller.abort();
+      if (replaced) rpc.controller.abort();
+      else if (now - rpc.at > RPC_TIMEOUT_MS) this.#timeOut(rpc);
       else if (!rpc.isWithdrawn && rpc.requests.some((request) => isAbandonedWrite(request, 'forward'))) {
         rpc.isWithdrawn = true;
         this.#options.deadlines?.withdraw(rpc.leader, rpc.controller.signal);
@@ -424,6 +425,13 @@ export class Forwarder implements GroupRoute {
       this.#checkLater();
     }
     this.#flush();
+  }
+
+  #timeOut({ controller, requests }: InFlightRpc): void {
+    if (controller.signal.aborted) return;
+    controller.abort();
+    const hit = { cause: 'proxy_timeout', detail: `no reply within ${RPC_TIMEOUT_MS / 1000} s` } as const;
+    for (const { client } of requests) this.#options.activity?.limits?.add(hit, client.identity);
   }
 }
 

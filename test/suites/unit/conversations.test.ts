@@ -23,6 +23,8 @@ test('the case of a command that follows acknowledged writes involves another cl
   );
   // The writes show only in the files, statistics or timestamps of these, which differ from Redis's anyway.
   expect(alone.map(({ name }) => name).sort()).toEqual([
+    'acl|load',
+    'acl|save',
     'bgrewriteaof',
     'bgsave',
     'hotkeys|get',
