@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { call } from '../../store/testing/harness.ts';
-import { CHANNEL_BYTES_MAX, COUNTS_BYTES_MAX, ScriptReceivers } from './script-receivers.ts';
+import { COUNTS_BYTES_MAX, MATCHED_BYTES_MAX, ScriptReceivers } from './script-receivers.ts';
 import { noNames, type Space, Subscriptions } from './subscriptions.ts';
 
 function subscribed(names: Partial<Record<Space, string[]>>): Subscriptions {
@@ -31,10 +31,10 @@ test('counts the subscribers of the keys and arguments of scripts that can publi
 });
 
 test('bounds the bytes of an entry, and keeps room for channels beside a pattern that matches everything', () => {
-  const names = numbers(2000).map((name) => name.padEnd(CHANNEL_BYTES_MAX));
+  const names = numbers(10_000).map((name) => name.padEnd(MATCHED_BYTES_MAX));
   const broad = new ScriptReceivers(subscribed({ patterns: ['*'] }), subscribed({ channels: ['news'] }));
   expect(countsFor(broad, 'EVAL', '', '0', ...names, 'news')['news']?.plain).toBe(1);
-  expect(countsFor(broad, 'EVAL', '', '0', 'x'.repeat(CHANNEL_BYTES_MAX + 1))).toEqual({});
+  expect(countsFor(broad, 'EVAL', '', '0', 'x'.repeat(MATCHED_BYTES_MAX + 1))).toEqual({});
   const exact = new ScriptReceivers(subscribed({ channels: names }), subscribed({}));
   const counted = Object.keys(countsFor(exact, 'EVAL', '', '0', ...names));
   expect(counted.join('').length).toBeLessThan(COUNTS_BYTES_MAX);

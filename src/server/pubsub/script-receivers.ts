@@ -10,7 +10,11 @@ import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import type { ChannelReceivers, Receivers } from '../../store/context.ts';
 import type { Subscriptions } from './subscriptions.ts';
 
-export const CHANNEL_BYTES_MAX = 1024;
+const CHANNEL_BYTES_MAX = 1024;
+/**
+ * Longer arguments are usually payloads, which are slow to match, and which `*` would copy into the entry.
+ */
+export const MATCHED_BYTES_MAX = 200;
 /** What the counts may add to an entry. Patterns stop at half of it, because `*` matches every argument. */
 export const COUNTS_BYTES_MAX: number = 1024 * 1024;
 /** A name's length and its two counts. */
@@ -70,7 +74,8 @@ export class ScriptReceivers implements ReceiverCounter {
   #receiversIn(source: Source, name: string): number {
     if (source.isEmpty) return 0;
     this.#matches = 0;
-    if (this.#bytes < COUNTS_BYTES_MAX / 2) source.patternIndex.some(name, this.#countIfMatching, source);
+    if (name.length <= MATCHED_BYTES_MAX && this.#bytes < COUNTS_BYTES_MAX / 2)
+      source.patternIndex.some(name, this.#countIfMatching, source);
     return this.#matches + source.count('channels', name);
   }
 
