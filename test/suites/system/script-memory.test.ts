@@ -26,7 +26,7 @@ test.each([
   `cjson.encode(string.rep('\\0', 2^26))`,
   `cjson.decode('"' .. string.rep('\\\\n', 2^24) .. '"')`,
   `string.format('%q', string.rep('\\0', 2^26))`,
-  `return {err = string.rep('a\\n', 2^25)}`,
+  `redis.error_reply(string.rep('a\\n', 2^25))`,
 ])('a node survives the longest input of a library function: %s', async (script) => {
   const node = await (await startCluster(1, ['--memory', '640mb'])).leader();
   const client = await connectTo(node);
