@@ -53,7 +53,7 @@ describe.runIf(IS_INSTALLED && isOffline())('due jobs of 2 kB', () => {
     expect(worked.out).toBe('');
     expect(await send(node, ...DELAYED_AND_READY)).toEqual([30_000, 0]);
     const doctor = await startKvorum(['doctor', '--url', urlOf(node)], { env: environmentOf(node) }).ended;
-    const causeAndRemedy = /a (request|script) needs .*memory.* a larger --memory/;
+    const causeAndRemedy = /script needs more memory.* a larger --memory/;
     expect(cluster.logOf(node)).toMatch(causeAndRemedy);
     expect(doctor.out.replaceAll(/\s+/g, ' ')).toMatch(causeAndRemedy);
     cluster.checkNoExit();
