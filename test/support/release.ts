@@ -13,7 +13,7 @@ interface Release {
   readonly commit: string;
   /** Its newest log format, which is also the version of its clusters. */
   readonly format: number;
-  /** Where it has the modules that tests load, if not at their path in the latest release. */
+  /** Where it has the modules that tests load, if not at the path that the tests name. */
   readonly paths?: Readonly<Record<string, string>>;
 }
 
@@ -39,7 +39,15 @@ export const RELEASES: readonly Release[] = [
   { version: '0.5.0', commit: 'f3ea7845048f722e48ed22a35dd6fbdd259e0dde', format: 8 },
   { version: '0.6.0', commit: 'facae87d6a03f4f34b1db462670fd886ae095a56', format: 9 },
   { version: '0.7.0', commit: 'c77c199a07f067d5ada1a9d603d39addc0d93618', format: 10 },
-  { version: '0.8.0', commit: 'a4e30ba2c431c22ffbbe1b53b102065dc074fe46', format: 11 },
+  {
+    version: '0.8.0',
+    commit: 'a4e30ba2c431c22ffbbe1b53b102065dc074fe46',
+    format: 11,
+    paths: {
+      'server/config.ts': 'server/config/config.ts',
+      'server/read-config.ts': 'server/config/read.ts',
+    },
+  },
 ];
 export const LATEST: string = RELEASES.at(-1)!.version;
 
