@@ -36,3 +36,11 @@ test('doctor forgets a cause after an hour, but the metric does not', () => {
   log.addError(diskFull(), {});
   expect([log.recent[0]?.count, log.totals.get('disk_full')]).toEqual([1, 3]);
 });
+
+test('doctor lists a request that clients often probe, but does not warn of it', () => {
+  const { log } = setUp();
+  log.addError('ERR REPLICAOF not allowed in cluster mode', {});
+  expect(judgeLimits(log.recent)).toMatchObject([
+    { level: 'ok', message: expect.stringContaining('REPLICAOF') },
+  ]);
+});

@@ -37,6 +37,8 @@ export type LimitCause =
 interface Limit {
   readonly summary: string;
   readonly remedy: string;
+  /** Clients routinely try this and then fall back, so `kvorum doctor` reports it without a warning. */
+  readonly isOftenProbed?: true;
   /**
    * How its error replies begin; over HTTP, the code and the message. Only this part is logged, so it must
    * end before any key or value. For the words in braces, see {@link PLACEHOLDERS}.
@@ -173,6 +175,7 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     ],
   },
   cross_slot: {
+    isOftenProbed: true,
     summary: 'a request has keys in several slots',
     remedy:
       'give the keys one hash tag, and declare the keys of scripts; kvorum shard check lists such requests',
@@ -207,6 +210,7 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     errors: [ERRORS.notInTransaction],
   },
   unsupported: {
+    isOftenProbed: true,
     summary: 'a command or option is not supported',
     remedy: 'see the error reply, and docs/reference/commands.md',
     errors: [

@@ -9,11 +9,16 @@ export function judgeLimits(recent: readonly RecentLimit[]): Finding[] {
       { topic: 'limits', level: 'ok', message: `no client has hit a limit in ${RECENT_MS / 60_000} minutes` },
     ];
   return recent.map(({ cause, detail, source, count, agoMs }) => {
-    const { summary, remedy } = LIMITS[cause];
+    const { summary, remedy, isOftenProbed = false } = LIMITS[cause];
     const when = `${count === 1 ? 'once,' : `${count} times, most recently`} ${Math.round(agoMs / 1000)} s ago`;
     const fields = Object.entries(source).flatMap(([name, value]) =>
       value === '' ? [] : `${name} ${value}`,
     );
-    return finding('limits', `${summary} (${detail}): ${[when, ...fields].join(', ')}`, true, remedy);
+    return finding(
+      'limits',
+      `${summary} (${detail}): ${[when, ...fields].join(', ')}`,
+      !isOftenProbed,
+      remedy,
+    );
   });
 }
