@@ -210,7 +210,8 @@ describe('a script is stopped', () => {
 
   test.each([
     [FORMAT_OF_ALL, 'was stopped after'],
-    [FORMAT_MAX, 'needs more than 64 MB'],
+    [FORMAT_OF.largeScripts - 1, 'needs more than 64 MB'],
+    [FORMAT_MAX, 'was stopped after'],
   ])('when a string keeps doubling, in format %i', (format, reason) => {
     const harness = new Harness(format);
     expect(error(evaluate(harness, 'local s = "x" while true do s = s .. s end'))).toContain(reason);
