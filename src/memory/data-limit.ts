@@ -127,6 +127,11 @@ export interface Sample {
 interface Baseline extends Readonly<Record<'collection' | 'counted' | 'packed' | 'uncounted', number>> {
   /** The key index, as far as packed keys have paid for it. */
   readonly paidIndex: number;
+  readonly aliveBytes: number;
+  /**
+   * The rise of `aliveBytes` while the data kept its size. Only the next collection shows if it is garbage.
+   */
+  readonly unconfirmed: number;
   readonly hadOldValues: boolean;
 }
 
@@ -142,8 +147,8 @@ export interface DataLimit {
   readonly longValueGain: number;
   /** How far measurements have moved the limit from the one that follows from the store's count. */
   readonly correction: number;
-  /** Whether the correction relies on the tolerance for old values. */
-  readonly excusesOldValues: boolean;
+  /** Whether the correction assumes that old values or garbage were counted. */
+  readonly needsConfirmation: boolean;
   /** Whether V8's pages have used up the reserve, too. */
   readonly isOutOfPages: boolean;
   /** Whether garbage may be the reason why the limit is not higher. */
@@ -155,13 +160,22 @@ export interface DataLimit {
 
 export const UNMEASURED: DataLimit = {
   bytes: 0,
-  baseline: { collection: -1, counted: 0, packed: 0, uncounted: 0, paidIndex: 0, hadOldValues: false },
+  baseline: {
+    collection: -1,
+    counted: 0,
+    packed: 0,
+    uncounted: 0,
+    paidIndex: 0,
+    aliveBytes: 0,
+    unconfirmed: 0,
+    hadOldValues: false,
+  },
   outside: 0,
   packedGain: 0,
   outsideGain: 0,
   longValueGain: 0,
   correction: 0,
-  excusesOldValues: false,
+  needsConfirmation: false,
   isOutOfPages: false,
   needsCollection: true,
   validFrom: 0,
@@ -171,7 +185,10 @@ export const UNMEASURED: DataLimit = {
 export function nextDataLimit(plan: MemoryPlan, sample: Sample, previous: DataLimit): DataLimit {
   const { counted, store, collection } = sample;
   const reserve = reserveOf(plan.capacity);
-  const baseline = collection.count === previous.baseline.collection ? previous.baseline : baselineOf(sample);
+  const baseline =
+    collection.count === previous.baseline.collection
+      ? previous.baseline
+      : baselineOf(sample, previous.baseline, reserve);
   const outside = outsideData(plan, sample, previous);
   const packedGain = packedBeyondHeap(store.packed.onAllNodes, plan.capacity);
   const outsideGain = Math.max(0, Math.min(outside - sample.outsideAtStart, plan.outsideFree - packedGain));
@@ -203,7 +220,7 @@ export function nextDataLimit(plan: MemoryPlan, sample: Sample, previous: DataLi
     outsideGain,
     longValueGain: baseline.counted - baseline.packed > collection.aliveBytes ? outsideGain : 0,
     correction,
-    excusesOldValues: plan.hasHeadroom && correction > error + baseline.paidIndex + reserve * TOLERANCE.most,
+    needsConfirmation: plan.hasHeadroom && correction > error + baseline.paidIndex + reserve * TOLERANCE.most,
     isOutOfPages: left <= 0 && pages >= plan.heap * PAGES_RESERVE_UP_TO,
     needsCollection:
       !plan.hasHeadroom || left <= 0 || correction < 0 || Math.abs(counted - baseline.counted) >= step,
@@ -216,12 +233,13 @@ export function nextDataLimit(plan: MemoryPlan, sample: Sample, previous: DataLi
   };
 }
 
-function baselineOf({
-  counted,
-  collection,
-  hadOldValues,
-  store: { packed, uncounted, keyIndex },
-}: Sample): Baseline {
+function baselineOf(
+  { counted, collection, hadOldValues, store: { packed, uncounted, keyIndex } }: Sample,
+  previous: Baseline,
+  reserve: number,
+): Baseline {
+  const keptSize =
+    previous.aliveBytes > 0 && Math.abs(counted - previous.counted) < reserve * TOLERANCE.least;
   const paidIndex = Math.max(0, Math.min(keyIndex, packed.counted - packed.allocated));
   return {
     collection: collection.count,
@@ -229,6 +247,8 @@ function baselineOf({
     packed: packed.counted,
     uncounted,
     paidIndex,
+    aliveBytes: collection.aliveBytes,
+    unconfirmed: keptSize ? Math.max(0, Math.min(collection.aliveBytes - previous.aliveBytes, reserve)) : 0,
     hadOldValues,
   };
 }
@@ -257,7 +277,11 @@ function outsideData({ empty }: MemoryPlan, sample: Sample, previous: DataLimit)
 function withinTolerance(correction: number, error: number, baseline: Baseline, reserve: number): number {
   const least = error + reserve * TOLERANCE.least;
   const most =
-    error + baseline.paidIndex + reserve * (baseline.hadOldValues ? TOLERANCE.withOldValues : TOLERANCE.most);
+    error +
+    baseline.paidIndex +
+    (baseline.hadOldValues
+      ? reserve * TOLERANCE.withOldValues
+      : reserve * TOLERANCE.most + baseline.unconfirmed);
   return Math.floor(Math.min(Math.max(correction, least), most));
 }
 

@@ -232,8 +232,15 @@ function fullNodeWithHeadroom() {
   return { capacity, limitAfter };
 }
 
-test('with headroom, only a large change of the live objects moves the limit', () => {
-  expect([700, 735, 705, 780, 760].map(fullNodeWithHeadroom().limitAfter)).toEqual([685, 685, 685, 640, 640]);
+test('with headroom, only a large, lasting change of the live objects moves the limit', () => {
+  expect([700, 735, 705, 780, 780, 760].map(fullNodeWithHeadroom().limitAfter)).toEqual([
+    685, 685, 685, 685, 640, 640,
+  ]);
+});
+
+test('with unchanged data, one collection that has counted garbage does not lower the limit', () => {
+  expect([700, 790, 700].map(fullNodeWithHeadroom().limitAfter)).toEqual([685, 685, 685]);
+  expect([700, 900].map(fullNodeWithHeadroom().limitAfter)).toEqual([685, 620]);
 });
 
 test('with headroom, unused pages lower the limit only when the process has run out of memory', () => {
@@ -262,7 +269,7 @@ test('the index for listings lowers the limit only by what packed keys have not 
     packed: { counted, allocated: used, used, onAllNodes: counted, extraOnOlderNodes: 0 },
     keyIndex: heap.aliveBytes - 30 * MIB,
   }));
-  expect([30, 230, 430].map(limitAfter)).toEqual([901, 901, 806]);
+  expect([30, 230, 230, 430, 430].map(limitAfter)).toEqual([901, 901, 901, 901, 806]);
 });
 
 test('large hashes lower the limit as they are stored, not at the next collection', () => {

@@ -141,8 +141,8 @@ export class NodeCapacity extends HeapCapacity {
 
   protected override measure(counted: number): void {
     super.measure(counted);
-    // Only a collection without old values shows whether they were the cause.
-    if (this.current.excusesOldValues && !this.store.holdsOldValues) this.#collect();
+    // Only a collection without old values can confirm the measurement.
+    if (this.current.needsConfirmation && !this.store.holdsOldValues) this.#collect();
   }
 
   /**
