@@ -35,6 +35,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'server/console/views.ts',
       'server/key-tree.ts',
       'server/memory-summary.ts',
+      'server/node-name.ts',
       'server/traffic.ts',
       'server/shards/admin/status-types.ts',
       'server/commands/hints.ts',
@@ -80,6 +81,8 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     ],
     typesOf: [],
     modules: [
+      'transport/dial.ts',
+      'transport/handshake.ts',
       'transport/node-request.ts',
       'transport/rpc.ts',
       'store/entry-format.ts',

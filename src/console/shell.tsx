@@ -1,6 +1,7 @@
 /** The layout around the pages. The URL fragment selects the page. */
 import type { VNode } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { nodeNameOf } from '../server/node-name.ts';
 import type { Session } from '../server/console/views.ts';
 import { ClientsPage } from './activity/clients.tsx';
 import { SlowLog } from './activity/slow-log.tsx';
@@ -128,7 +129,7 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
   const { shard } = session;
   const { database } = selected;
   const pages = PAGES.filter((each) => each.name !== 'shards' || shard !== null);
-  const node = shard === null ? session.node : `${session.node} of ${shard}`;
+  const node = nodeNameOf(session.node) + (shard === null ? '' : ` of ${shard}`);
   const page = pages.find((each) => each.name === name) ?? PAGES[0];
   const shownPage = useRef(page);
   useLayoutEffect(() => {

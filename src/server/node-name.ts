@@ -2,16 +2,15 @@
  * A node has one name, such as `n1`. With `--id auto`, the id of its member is that name and a random suffix,
  * because an id ends with its data directory. Operators need only the name.
  */
-import { randomBytes } from 'node:crypto';
-import { asNodeId, type MemberAddress, type NodeId } from '../raft/types.ts';
+import type { MemberAddress, NodeId } from '../raft/types.ts';
 
-const SUFFIX_BYTES = 4;
+const SUFFIX_DIGITS = 8;
 const SUFFIX = /-[0-9a-f]{8}$/;
 /** Leaves space for the suffix within the 64-character limit of an id. */
 const NAME_CHARS_MAX = 55;
 
 export function freshId(name: string): NodeId {
-  return asNodeId(`${name.slice(0, NAME_CHARS_MAX)}-${randomBytes(SUFFIX_BYTES).toString('hex')}`);
+  return `${name.slice(0, NAME_CHARS_MAX)}-${crypto.randomUUID().slice(0, SUFFIX_DIGITS)}` as NodeId;
 }
 
 export function nodeNameOf(id: string): string {

@@ -1,6 +1,7 @@
 /** The connections to the client ports of all nodes. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
+import { nodeNameOf } from '../../server/node-name.ts';
 import {
   CLIENT_FILTER_BYTES_MAX,
   CLIENT_ORDERS,
@@ -70,7 +71,7 @@ export function ClientsPage(): VNode {
         <div class="card stack">
           <p class="muted">
             {counted(matched, text === '' ? 'client' : 'matching client')}:{' '}
-            {items.map((report) => `${count(report.matched)} on ${report.node}`).join(', ')}.
+            {items.map((report) => `${count(report.matched)} on ${nodeNameOf(report.node)}`).join(', ')}.
             {matched > clients.length && ` The first ${clients.length} are shown.`}
           </p>
           {clients.length === 0 ? (
@@ -115,7 +116,7 @@ function Client({ client }: { client: ClientView & { node: string } }): VNode {
         </p>
         <small>{[`id ${id}`, name && address, shown(library)].filter(Boolean).join(' · ')}</small>
       </td>
-      <td data-label="Node">{node}</td>
+      <td data-label="Node">{nodeNameOf(node)}</td>
       <td data-label="User">{shown(user)}</td>
       <td data-label="Database">{database}</td>
       <td data-label="Connected">{duration(ageMs)}</td>

@@ -4,6 +4,7 @@
  */
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
+import { nodeNameOf } from '../../server/node-name.ts';
 import { command, view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { duration, localTime } from '../base/format.ts';
@@ -74,7 +75,7 @@ export function SlowLog(): VNode {
                   <Bar share={microseconds / longest} />
                 </td>
                 <td class="muted">{localTime(1000 * at)}</td>
-                <td>{node}</td>
+                <td>{nodeNameOf(node)}</td>
                 <td>
                   <p class="data">
                     <strong>{shown(first)}</strong>{' '}

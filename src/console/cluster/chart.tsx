@@ -6,6 +6,7 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { MemberView, Sample } from '../../server/console/views.ts';
 import { duration } from '../base/format.ts';
+import { named } from './names.ts';
 
 const MINUTE_MS = 60_000;
 const MINUTES_MAX = 5;
@@ -95,7 +96,7 @@ export function Chart({
           const value = valueAt(points, pointedMs);
           return (
             <li>
-              <Swatch at={at} /> {id} <strong>{value === null ? '–' : format(value)}</strong>
+              <Swatch at={at} /> {named(id, members)} <strong>{value === null ? '–' : format(value)}</strong>
             </li>
           );
         })}

@@ -5,6 +5,7 @@ import { count, duration, size } from '../base/format.ts';
 import { Bar, Fact } from '../parts/widgets.tsx';
 import type { Actions } from './actions.tsx';
 import { Swatch } from './chart.tsx';
+import { named } from './names.ts';
 
 /**
  * A clock offset below this is shown as in sync, because a busy node measures this much even against a node
@@ -35,14 +36,15 @@ export function Member({
   actions: Actions;
 }): VNode {
   const { id, url, voter, report, problem } = member;
+  const name = named(id, cluster.members);
   const leads = id === cluster.leader;
   const role = voter ? report?.role.replace('preC', 'c') : 'learner';
   return (
-    <article class="card stack member" aria-label={id}>
+    <article class="card stack member" aria-label={name}>
       <div class="row">
-        <h3 class="row">
+        <h3 class="row" title={id}>
           <Swatch at={at} />
-          {id}
+          {name}
         </h3>
         {role !== undefined && <span class={leads ? 'badge accent' : 'badge'}>{role}</span>}
         {report === null && <span class="badge error">no response</span>}
@@ -73,9 +75,9 @@ export function Member({
   );
 }
 
-function lagText({ lagEntries, lagMs }: MemberView): string {
+function lagText({ lagEntries, lagMs, report }: MemberView): string {
   if (lagEntries === null) return 'unknown';
-  if (lagEntries === 0) return 'none';
+  if (lagEntries === 0) return report === null ? 'unknown' : 'none';
   return `${count(lagEntries)} ${lagEntries === 1 ? 'entry' : 'entries'}${lagMs ? `, ${duration(lagMs)}` : ''}`;
 }
 

@@ -8,6 +8,7 @@ import { Fact, Pending } from '../parts/widgets.tsx';
 import { useActions } from './actions.tsx';
 import { Chart } from './chart.tsx';
 import { lags, Member } from './member.tsx';
+import { named } from './names.ts';
 
 export function OverviewPage({ session }: { session: Session }): VNode {
   const loaded = useLoad(() => view('overview'), [], 'live');
@@ -26,13 +27,13 @@ export function OverviewPage({ session }: { session: Session }): VNode {
     <>
       {error !== undefined && (
         <p class="notice error" role="alert">
-          {session.node} is not returning an overview; the figures below are stale.
+          {named(session.node, members)} is not returning an overview; the figures below are stale.
           {members.map(
             ({ id, url }) =>
               id !== session.node && (
                 <>
                   {' '}
-                  <a href={url}>Open {id}</a>
+                  <a href={url}>Open {named(id, members)}</a>
                 </>
               ),
           )}
@@ -41,10 +42,11 @@ export function OverviewPage({ session }: { session: Session }): VNode {
       <section class="card summary" aria-label="Summary">
         <div>
           <p class={`verdict ${tone}`} aria-live="polite">
-            {verdict}
+            {named(verdict, members)}
           </p>
           <p class="muted">
-            {leader === null ? 'No node' : leader} leads in term {term} · cluster {clusterId.slice(0, 8)}
+            {leader === null ? 'No node' : named(leader, members)} leads in term {term} · cluster{' '}
+            {clusterId.slice(0, 8)}
           </p>
         </div>
         <dl>
@@ -70,7 +72,7 @@ export function OverviewPage({ session }: { session: Session }): VNode {
       )}
       {alarms.map(({ level, name, nodes, message, remedy }) => (
         <p class={`notice ${level}`}>
-          <strong>{name}</strong> on {nodes.join(', ')}: {message}
+          <strong>{name}</strong> on {named(nodes.join(', '), members)}: {message}
           <br />
           What to do: {remedy}
         </p>

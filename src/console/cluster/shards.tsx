@@ -1,5 +1,6 @@
 /** The whole cluster: totals, the slot map, each shard, transactions and slot migrations. */
 import type { VNode } from 'preact';
+import { nodeNameOf } from '../../server/node-name.ts';
 import type { Session, ShardsView, ShardView } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { count, counted, duration, localTime, rate, size, slotRanges } from '../base/format.ts';
@@ -117,7 +118,11 @@ function Shard({ shard, isOwn }: { shard: ShardView; isOwn: boolean }): VNode {
         <>
           <dl class="facts">
             <Fact name="Leader">
-              {leaderUrl === null ? 'none' : <a href={leaderUrl}>{`${leader} at ${hostOf(leaderUrl)}`}</a>}
+              {leaderUrl === null ? (
+                'none'
+              ) : (
+                <a href={leaderUrl}>{`${nodeNameOf(leader ?? '')} at ${hostOf(leaderUrl)}`}</a>
+              )}
             </Fact>
             <Fact name="Nodes up">
               {nodesUp} of {urls.length}

@@ -1,6 +1,7 @@
 /** Runs commands, and lists them with their replies. Neither is saved in browser storage. */
 import type { VNode } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { nodeNameOf } from '../../server/node-name.ts';
 import { helpOn } from '../../server/commands/help.ts';
 import { Hints } from '../../server/commands/hints.ts';
 import type { Session } from '../../server/console/views.ts';
@@ -87,7 +88,7 @@ export function CommandLine({ session }: { session: Session }): VNode {
       <div ref={log} role="log" aria-label="Commands and replies" tabIndex={0}>
         <p class="muted">
           Try INFO, SET greeting hello, or HELP. Commands on keys run on the leader; INFO and the like report
-          on {session.node}.
+          on {nodeNameOf(session.node)}.
         </p>
         {exchanges.map((exchange) => (
           <div key={exchange}>
