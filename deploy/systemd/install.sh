@@ -38,7 +38,7 @@ checksum_of() { sha256sum <"$1" | cut -c-64; }
 content_of() {
   [ -e "$1" ] || return 0
   case $1 in *.conf | *.env | *.service) ignored='^[[:space:]]*(#|$)' ;; *) ignored='^$' ;; esac
-  tr -d '\r' <"$1" | grep -avE "$ignored" || true
+  sed 's/[[:space:]]*$//' "$1" | grep -avE "$ignored" || true
 }
 
 # Points the link $2 at $1, atomically.
@@ -73,7 +73,7 @@ add_release() {
 
 # Sets $program to the kvorum that the node is to run.
 choose_release() {
-  installed=$(readlink -e "$(command -v kvorum)" || true)
+  installed=$(command -v kvorum) && installed=$(readlink -e "$installed") || installed=
   program=$installed
   if [ -n "$archive" ]; then
     mkdir -p $releases/unpacking
@@ -115,6 +115,7 @@ switch_release() {
   # After a failed upgrade, an earlier release is the way back.
   [ "$(property StatusText)" = serving ] || return 0
   for each in "$releases"/*; do
+    [ -f "$each/bin/kvorum" ] || continue
     [ "$each" -ef "$previous" ] || [ "$each/bin/kvorum" -ef "$program" ] || is_in_use "$each" || remove_release "$each"
   done
 }
@@ -171,6 +172,8 @@ stage_files() {
 
 check_settings() {
   [ -f "$folder/kvorum.service" ] || fail "$folder/kvorum.service is missing; copy the whole folder"
+  # systemd would ignore the line, and copy its secret into the journal.
+  ! grep -qsE '^\s*export\s' $staging/kvorum.env || fail 'kvorum.env must have one NAME=value on each line, without export'
   # Such settings depend on variables that only systemd loads.
   if grep -qs '^ *KVORUM_' $staging/kvorum.env; then return; fi
   (cd / && env -i PATH="$PATH" "$program" serve $staging/kvorum.conf --check >/dev/null) ||
@@ -183,6 +186,16 @@ check_data() {
   set -- "$(data_dir_in $etc/kvorum.conf)" "$(data_dir_in $staging/kvorum.conf)"
   [ ! -e "$1/identity" ] || [ "$1" -ef "$2" ] ||
     fail "the node has its data in $1; stop it, and move that directory to $2 first"
+}
+
+# The data directory gets the mode 700, which would lock other programs out of their files.
+check_data_owner() {
+  [ -d "$data" ] && [ "$(stat -L -c %U:%a "$data")" != kvorum:700 ] || return 0
+  # The disk may come from a machine on which the user had another id.
+  if owner=$(stat -c %u "$data/identity" 2>/dev/null || id -u kvorum 2>/dev/null); then set -- ! -uid "$owner"; fi
+  other=$(find -H "$data" -mindepth 1 -maxdepth 1 "$@" ! -name lost+found ! -name '.snapshot*' ! -name .zfs \
+    ! -name new-cluster ! -path "$backups" | head -n 1)
+  [ -z "$other" ] || fail "data-dir: $other is not a file of kvorum; use a directory of its own, such as $data/kvorum"
 }
 
 check_secret() {
@@ -284,6 +297,7 @@ trap 'exit 1' HUP INT PIPE TERM
 choose_release
 stage_files
 check_data
+check_data_owner
 if [ -e "$data/identity" ] || [ -e "$data/new-cluster" ]; then new_cluster=false; fi
 if $new_cluster || [ -e $restart_marker ] || ! is_running; then restart=true; fi
 if $restart || [ -n "$changed" ]; then check_settings; fi
@@ -297,9 +311,11 @@ install_files
 [ "$program" = "$installed" ] || switch_release
 if $new_cluster; then runuser -u kvorum -- touch "$data/new-cluster"; fi
 if $restart; then
-  systemctl daemon-reload
   systemctl enable --quiet --no-reload kvorum
+  systemctl daemon-reload
   restart_node
+elif [ "$(property NeedDaemonReload)" = yes ]; then
+  systemctl daemon-reload
 fi
 if needs_link; then link_current_release; fi
 printf 'The node is installed. Delete %s here, because it holds secrets.\n' "$folder"
