@@ -21,14 +21,37 @@ export interface Difference {
   readonly kind: 'settings' | 'users';
   /** Contains no secret. */
   readonly text: string;
+  /** What resolving it does, as an imperative. */
+  readonly action: string;
   /**
-   * What resolving it does. `update` applies a line, `removal` discards what only the cluster has, and
+   * `update` applies a line, `removal` discards what only the cluster has, and
    * `password` makes the node's password valid for the user `default`.
    */
   readonly change: 'update' | 'removal' | 'password';
   /** The command that resolves it. */
   readonly args: readonly string[];
 }
+
+const LOCKS_OUT = ', which locks out the clients that still use it';
+/** How a user can differ, with the parts of the text and of the action. */
+const OF_USERS = {
+  missing: ['update', 'is only in the file', 'add'],
+  changed: [
+    'update',
+    'has other rules or a new password in the file',
+    'set the rules and any new password of',
+  ],
+  missingPassword: ['password', 'does not have the configured password', 'add the configured password to'],
+  disabled: ['removal', 'is off in the cluster, but on in the file', 'enable'],
+  restricted: ['removal', 'has restrictions that are only in the cluster', 'lift the restrictions of'],
+  extraPassword: [
+    'removal',
+    'has a password that is only in the cluster',
+    'remove the old password of',
+    LOCKS_OUT,
+  ],
+  undeclared: ['removal', 'is only in the cluster', 'delete', LOCKS_OUT],
+} as const;
 
 type Store = Pick<StateMachine, 'setting' | 'shard' | 'bytes'>;
 
@@ -79,6 +102,7 @@ export class Declarations {
       yield {
         kind: 'settings',
         text: `${name} is "${actual}" in the cluster, but ${declared === undefined ? 'not set' : `"${value}"`} in the file${evicts ? ', which is fewer bytes than the data has' : ''}`,
+        action: `change ${name} from "${actual}" to "${value}"${evicts ? ', which is less than the data, so keys are evicted or writes rejected' : ''}`,
         change: declared === undefined || evicts ? 'removal' : 'update',
         args: ['CONFIG', 'SET', name, value],
       };
@@ -89,31 +113,30 @@ export class Declarations {
     for (const [name, { words, rules }] of this.#users) {
       const actual = users.get(name)?.rules;
       if (actual === undefined) {
-        yield ofUser(name, 'is only in the file', 'update', words);
+        yield ofUser(name, 'missing', words);
         continue;
       }
       const extra = rules.nopass ? [] : [...actual.passwords.difference(rules.passwords)];
       const keepingPasswords = [...words, ...extra.map((hash) => `#${hash}`)];
-      if (rules.enabled && !actual.enabled)
-        yield ofUser(name, 'is off in the cluster, but on in the file', 'removal', keepingPasswords);
+      if (rules.enabled && !actual.enabled) yield ofUser(name, 'disabled', keepingPasswords);
       else if (!haveSameAccess(actual, rules) || !rules.passwords.isSubsetOf(actual.passwords))
-        yield ofUser(name, 'has other rules or a new password in the file', 'update', keepingPasswords);
+        yield ofUser(name, 'changed', keepingPasswords);
       yield* extraPasswords(name, extra);
     }
     if (!this.#users.has(DEFAULT_USER)) yield* undeclaredDefault(users.default.rules, this.#initialDefault);
     for (const { name } of users.all())
       if (name !== DEFAULT_USER && !this.#users.has(name))
-        yield { ...ofUser(name, 'is only in the cluster', 'removal', []), args: ['ACL', 'DELUSER', name] };
+        yield { ...ofUser(name, 'undeclared', []), args: ['ACL', 'DELUSER', name] };
   }
 }
 
 function* undeclaredDefault(actual: UserRules, initial: UserRules): Generator<Difference> {
   for (const hash of initial.passwords.difference(actual.passwords))
-    yield ofUser(DEFAULT_USER, 'does not have the configured password', 'password', [`#${hash}`]);
+    yield ofUser(DEFAULT_USER, 'missingPassword', [`#${hash}`]);
   yield* extraPasswords(DEFAULT_USER, [...actual.passwords.difference(initial.passwords)]);
   const unrestricted = ['reset', 'on', 'allkeys', 'allchannels', 'allcommands'];
   if (!actual.enabled || permissionsOf(actual) !== permissionsOf(initial))
-    yield ofUser(DEFAULT_USER, 'has restrictions that are only in the cluster', 'removal', [
+    yield ofUser(DEFAULT_USER, 'restricted', [
       ...unrestricted,
       ...Array.from(initial.passwords, (hash) => `#${hash}`),
     ]);
@@ -121,19 +144,20 @@ function* undeclaredDefault(actual: UserRules, initial: UserRules): Generator<Di
 
 function extraPasswords(name: string, hashes: readonly string[]): Difference[] {
   const rules = hashes.map((hash) => `!${hash}`);
-  return rules.length === 0
-    ? []
-    : [ofUser(name, 'has a password that is only in the cluster', 'removal', rules)];
+  return rules.length === 0 ? [] : [ofUser(name, 'extraPassword', rules)];
 }
 
-function ofUser(
-  name: string,
-  predicate: string,
-  change: Difference['change'],
-  rules: readonly string[],
-): Difference {
-  const text = `the user ${Buffer.from(name, 'latin1').toString()} ${predicate}`;
-  return { kind: 'users', text, change, args: ['ACL', 'SETUSER', name, ...rules] };
+function ofUser(name: string, kind: keyof typeof OF_USERS, rules: readonly string[]): Difference {
+  const [change, predicate, verb, consequence = ''] = OF_USERS[kind];
+  const user = `the user ${Buffer.from(name, 'latin1').toString()}`;
+  const args = ['ACL', 'SETUSER', name, ...rules];
+  return {
+    kind: 'users',
+    text: `${user} ${predicate}`,
+    action: `${verb} ${user}${consequence}`,
+    change,
+    args,
+  };
 }
 
 /** Returns a text that changes whenever a user does. */

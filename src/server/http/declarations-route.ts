@@ -27,8 +27,8 @@ export interface DeclarationsRequest {
 }
 
 export interface DeclarationsResponse {
-  /** Those that remain. */
-  readonly differences: readonly Pick<Difference, 'text' | 'change'>[];
+  /** Those that remain. Release 0.8.0 reports no action. */
+  readonly differences: readonly (Pick<Difference, 'text' | 'change'> & { readonly action?: string })[];
 }
 
 const TEXT = { type: 'string' } as const;
@@ -77,7 +77,7 @@ export function addDeclarationsRoute(
     }
     const differences = declarations
       .differences(driver.store, users)
-      .map(({ text, change }) => ({ text, change }));
+      .map(({ text, change, action }) => ({ text, change, action }));
     return { differences } satisfies DeclarationsResponse;
   });
 }
