@@ -99,10 +99,15 @@ export function heapFlags(memory: number): [oldSpace: string, semiSpace: string]
   ];
 }
 
+/** Returns the bytes of heap that a node has with this `--memory`. */
+export function heapOf(memory: number): number {
+  return spacesOf(memory).oldSpace * MIB;
+}
+
 /** Returns the `--memory` needed for a heap of `heap` bytes, rounded up to a multiple of 32 MiB. */
 export function memoryFor(heap: number): number {
   let memory = MEMORY_STEP * Math.ceil(heap / HEAP_SHARE / MEMORY_STEP);
-  while (spacesOf(memory).oldSpace * MIB < heap) memory += MEMORY_STEP;
+  while (heapOf(memory) < heap) memory += MEMORY_STEP;
   return memory;
 }
 

@@ -15,7 +15,10 @@ import { undici } from './undici.ts';
 const HANDSHAKE_MS_MAX = 2000;
 
 /** A connector with the callback signature that `promisify` expects. */
-type Connect = (options: buildConnector.Options, done: (error: Error | null, socket: Socket) => void) => void;
+export type Connect = (
+  options: buildConnector.Options,
+  done: (error: Error | null, socket: Socket) => void,
+) => void;
 
 let dialling: TlsDialOptions | null = null;
 
@@ -52,7 +55,10 @@ export function connector(connectMsMax: number): buildConnector.connector {
 }
 
 /** Returns a connection pool for requests to nodes. */
-export function newAgent(connectMsMax: number): Agent {
+export function newAgent(
+  connectMsMax: number,
+  connect: buildConnector.connector = connector(connectMsMax),
+): Agent {
   // With HTTP/2 allowed, requests to a dead https:// address would wait for their timeouts one after another.
-  return new (undici().Agent)({ connect: connector(connectMsMax), allowH2: false });
+  return new (undici().Agent)({ connect, allowH2: false });
 }

@@ -3,7 +3,8 @@
  * on.
  */
 import { X509Certificate } from 'node:crypto';
-import { isIP, type Socket } from 'node:net';
+import { isIP } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { connect, type SecureContext, type TLSSocket } from 'node:tls';
 import { isForNode, isValidFor, wrongName } from './certificate.ts';
 
@@ -30,7 +31,7 @@ export class HandshakeError extends Error {
 
 /** Starts TLS on a connection to `host`. Rejects with a {@link HandshakeError} after closing the socket. */
 export function performHandshake(
-  socket: Socket,
+  socket: Duplex,
   host: string,
   how: TlsDialOptions,
   msMax: number,

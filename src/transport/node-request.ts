@@ -2,7 +2,7 @@
  * Sends a JSON request to the HTTP port of a node. Joining nodes, followers and operators' commands use it to
  * talk to a cluster.
  */
-import type { Agent } from 'undici';
+import type { Agent, buildConnector } from 'undici';
 import { newAgent } from './dial.ts';
 import { Guard } from './identity.ts';
 import { exchange, type RawResponse, RpcError, rpcErrorOf } from './rpc.ts';
@@ -32,6 +32,11 @@ let sharedAgent: Agent | undefined;
 /** The dispatcher for every request to a node. It uses this process's TLS settings and shared DNS lookups. */
 function agent(): Agent {
   return (sharedAgent ??= newAgent(CONNECT_MS_MAX));
+}
+
+/** Sets how all further requests open their connections. */
+export function connectWith(connect: buildConnector.connector): void {
+  sharedAgent = newAgent(CONNECT_MS_MAX, connect);
 }
 
 let defaultHeaders: Readonly<Record<string, string>> = {};

@@ -6,10 +6,10 @@ import type { ApplyFlags } from './flags.ts';
 export function applyCommand(): Command {
   return new Command('apply')
     .description(
-      'Bring a cluster to the state in the folder from kvorum init. Shows the differences, and then changes one machine at a time, with the leader last. Needs ssh, as root or with sudo without a password.',
+      'Bring a cluster to the state in the folder from kvorum init. Shows the plan, asks about its risks, and then changes one machine at a time, with the leader last. Needs ssh, as root or with sudo without a password.',
     )
     .option('--dir <path>', 'the directory that kvorum init wrote', DEFAULT_FOLDER)
-    .option('--dry-run', 'only validate, and show the differences')
+    .option('--dry-run', 'only validate, and show the plan')
     .option('--new-cluster', 'start an empty cluster, if no machine has data')
     .option(
       '--release <archive|version>',
@@ -20,7 +20,7 @@ export function applyCommand(): Command {
       '--prune',
       'remove the users, passwords, settings and voters that the folder lacks, without asking',
     )
-    .option('--overwrite', 'replace generated files that were edited, or are from another copy of the folder')
+    .option('--overwrite', 'discard edits of generated files, and changes from other copies of the folder')
     .option('--restart', 'restart all nodes, even if nothing has changed')
     .addOption(
       new Option('--skip <node>', 'leave out a machine that is down; can be repeated')
@@ -28,6 +28,7 @@ export function applyCommand(): Command {
         .conflicts('newCluster'),
     )
     .option('--allow-downtime', 'restart a node even if the others are no majority')
+    .option('--allow-eviction', 'install a memory setting that is too small for the data')
     .option('--new-ca', 'confirm that all clients trust the new CA of the certificates')
     .addOption(
       new Option(

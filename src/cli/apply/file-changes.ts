@@ -8,15 +8,16 @@ import { directivesIn, subjectOf } from '../init/directives.ts';
 import type { InstallReport } from './remote.ts';
 import type { SurveyedNode } from './survey.ts';
 
-export function describeChanges({ files, found }: SurveyedNode, report: InstallReport): string[] {
+export function describeChanges({ files, installed }: SurveyedNode, report: InstallReport): string[] {
   const { release, changed, edited, restarts } = report;
-  const ofRelease = release === null || found.program?.includes(`/${release}/`) ? [] : [`release ${release}`];
-  if (found.files['node.conf'] === undefined) return ['a new installation', ...ofRelease];
+  const ofRelease =
+    release === null || installed.program?.includes(`/${release}/`) ? [] : [`release ${release}`];
+  if (installed.files['node.conf'] === undefined) return ['a new installation', ...ofRelease];
   const ofFiles = [...changed, ...edited].flatMap((path) => {
     const name = basename(path);
     const title = edited.includes(path) ? `${path}, which was edited on the machine` : path;
     if (!/\.(?:conf|env|service)$/.test(name)) return title;
-    const [before, after] = [directivesIn(found.files[name]), directivesIn(files[name])];
+    const [before, after] = [directivesIn(installed.files[name]), directivesIn(files[name])];
     const show = name.endsWith('.conf') ? shownDirective : shownAssignment;
     return [
       title,
@@ -24,7 +25,7 @@ export function describeChanges({ files, found }: SurveyedNode, report: InstallR
       ...after.filter((line) => !before.includes(line)).map((line) => `  + ${show(toText(line))}`),
     ];
   });
-  return [...ofRelease, ...ofFiles, ...(restarts ? [found.isRunning ? 'a restart' : 'a start'] : [])];
+  return [...ofRelease, ...ofFiles, ...(restarts ? [installed.isRunning ? 'a restart' : 'a start'] : [])];
 }
 
 function shownDirective(line: string): string {

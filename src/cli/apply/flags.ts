@@ -10,6 +10,7 @@ export interface ApplyFlags {
   readonly restart?: true;
   readonly skip?: readonly string[];
   readonly allowDowntime?: true;
+  readonly allowEviction?: true;
   readonly newCa?: true;
   readonly restore?: string | true;
   readonly until?: string;

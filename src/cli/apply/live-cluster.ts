@@ -1,10 +1,13 @@
 /** The running cluster, as `kvorum apply` sees it through the HTTP ports of the nodes. */
+import { text as textOf } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
-import { useTls } from '../../server/tls/client.ts';
+import { hostOf } from '../../server/addresses.ts';
+import { DECLARATIONS_PATH, type DeclarationsResponse } from '../../server/http/declarations-route.ts';
 import {
+  downloadFrom,
   errorOf,
   probeNode,
   secretHeaders,
@@ -12,11 +15,15 @@ import {
   tryRequestNode,
 } from '../../transport/node-request.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { ask, type ClusterTarget } from '../cluster.ts';
+import { ask, type ClusterTarget, rejectionOf } from '../cluster.ts';
 import { valueIn } from '../init/directives.ts';
 import type { StatusReply } from '../node-report.ts';
 import { fetchStatus } from '../query-nodes.ts';
 import { say } from '../visible.ts';
+import type { MemoryUse } from './memory-fit.ts';
+import { useRoutes } from './routes.ts';
+import type { Source } from './source.ts';
+import { ConnectionLost } from './ssh.ts';
 import type { Transition } from './stages.ts';
 import type { SurveyedNode } from './survey.ts';
 
@@ -26,16 +33,81 @@ const RESPONSE_MS_MAX = 3000;
 /** Covers an election at the longest heartbeat. */
 export const ELECTION_MS_MAX = 30_000;
 
+/** The status of each node that responds, by its name. */
+export type Statuses = ReadonlyMap<string, StatusReply>;
+export type Differences = readonly Required<DeclarationsResponse['differences'][number]>[];
+
 export class LiveCluster {
   /** Whether there was a leader at any time in this run. */
   hasHadLeader = false;
   readonly target: ClusterTarget;
+  readonly #nodes: readonly SurveyedNode[];
+  readonly #declared: Source['declared'];
 
-  constructor(nodes: readonly SurveyedNode[], { ca, secret }: Transition) {
-    useTls({ ca });
+  constructor(nodes: readonly SurveyedNode[], { ca, secret }: Transition, declared: Source['declared']) {
+    this.#nodes = nodes;
+    this.#declared = declared;
+    useRoutes(ca, (host) => {
+      const carrier =
+        nodes.find((node) => node.host === host) ??
+        nodes.find((node) => hostOf(installedUrlOf(node)) === host) ??
+        nodes[0];
+      if (carrier === undefined) throw new Error('there is no machine');
+      return carrier.ssh;
+    });
     setDefaultHeaders(secretHeaders(secret));
-    const installed = nodes.flatMap(({ found }) => valueIn(found.files['node.conf'], 'http-url') ?? []);
-    this.target = { urls: [...new Set([...nodes.map(({ url }) => url), ...installed])], secret };
+    this.target = {
+      urls: [...new Set([...nodes.map(({ url }) => url), ...nodes.map(installedUrlOf)])],
+      secret,
+    };
+  }
+
+  /** Asks the nodes at the addresses that they had at the start of the run, or at those in the folder. */
+  async statuses(addresses: 'installed' | 'desired'): Promise<Statuses> {
+    const asked = this.#nodes.filter(({ installed }) => addresses === 'desired' || installed.isRunning);
+    const entries = asked.map(async (node) => {
+      const status = await statusAt(addresses === 'desired' ? node.url : installedUrlOf(node));
+      return status === null ? [] : [[node.name, status] as const];
+    });
+    return new Map((await Promise.all(entries)).flat());
+  }
+
+  /** Returns the figures of the serving node with the smallest heap; `null` if none responds. */
+  async memoryUse(): Promise<MemoryUse | null> {
+    const serving = this.#nodes.filter(({ installed }) => installed.isServing);
+    const all = await Promise.all(
+      serving.map((node) => memoryUseAt(installedUrlOf(node), this.target.secret).catch(() => null)),
+    );
+    return all.filter((use) => use !== null).sort((one, other) => one.heapBytes - other.heapBytes)[0] ?? null;
+  }
+
+  /** Compares the replicated settings and users with the folder. Waits for a leader. */
+  async differences(): Promise<Differences | null> {
+    let differences: Differences | null = null;
+    const problem = await waitUntilClear(async () => {
+      differences = await this.declare([]);
+      return null;
+    }, ELECTION_MS_MAX);
+    if (problem !== null) throw new CommandError(problem);
+    return differences;
+  }
+
+  /** Resolves the differences with these texts. Returns the rest; `null` if the leader has no such route. */
+  async declare(resolve: readonly string[]): Promise<Differences | null> {
+    const [url, body] = [await this.leaderUrl(), { ...this.#declared, resolve }];
+    const response = await tryRequestNode(url, {
+      method: 'POST',
+      path: DECLARATIONS_PATH,
+      body,
+      timeoutMs: ELECTION_MS_MAX,
+    });
+    if (response instanceof RpcError) throw new CommandError(`${url}: ${response.message}`);
+    if (response.status === 404) return null;
+    if (response.status !== 200) throw new CommandError(`${url}: ${rejectionOf(response)}`);
+    return (response.body as DeclarationsResponse).differences.map((each) => ({
+      action: `follow the file${each.change === 'removal' ? ', which may lock out clients' : ''}, where ${each.text}`,
+      ...each,
+    }));
   }
 
   /** Returns the leader's view, or `null` if no node can reach a leader. */
@@ -63,7 +135,7 @@ export class LiveCluster {
     // The address in the log may be outdated.
     const logged = view.members.flatMap(({ self, url }) => (self ? url : []));
     const candidates = [...new Set([...this.target.urls, ...logged])].map(async (url) =>
-      (await fetchStatus(url)).id === view.node ? url : Promise.reject(new Error('another node')),
+      (await statusAt(url))?.id === view.node ? url : Promise.reject(new Error('another node')),
     );
     return Promise.any(candidates).catch(() => {
       throw new CommandError(`this machine can't reach the leader, ${view.node}`);
@@ -71,8 +143,27 @@ export class LiveCluster {
   }
 }
 
+function installedUrlOf({ url, installed }: SurveyedNode): string {
+  return valueIn(installed.files['node.conf'], 'http-url') ?? url;
+}
+
+async function memoryUseAt(url: string, secret: string | null): Promise<MemoryUse | null> {
+  const body = await downloadFrom(url, '/metrics', secretHeaders(secret), RESPONSE_MS_MAX);
+  const metrics = 'status' in body ? '' : await textOf(body);
+  const read = (name: string): number =>
+    Number(new RegExp(`^kvorum_${name}_bytes\\b.* (\\S+)$`, 'm').exec(metrics)?.[1]);
+  const use = { dataBytes: read('data'), limitBytes: read('data_limit'), heapBytes: read('heap_limit') };
+  return Object.values(use).some(Number.isNaN) ? null : use;
+}
+
+export function noRouteError(name: string, reason: string): CommandError {
+  return new CommandError(
+    `${name} is serving, but this machine gets no status from it (${reason}); open its HTTP port to this machine, or set AllowTcpForwarding in its sshd. If its certificate has expired, run kvorum init --renew`,
+  );
+}
+
 export function statusAt(url: string): Promise<StatusReply | null> {
-  return fetchStatus(url).catch(() => null);
+  return fetchStatus(url, { headers: {}, timeoutMs: RESPONSE_MS_MAX }).catch(() => null);
 }
 
 /** Returns why the node at `url` is not ready, or `null`. */
@@ -94,7 +185,7 @@ export async function waitUntilClear(
   const start = performance.now();
   for (let reportedAt = start; ; await sleep(POLL_MS)) {
     const found = await obstacle().catch((error: unknown) => {
-      if (error instanceof CommandError) return error.message;
+      if (error instanceof CommandError && !(error instanceof ConnectionLost)) return error.message;
       throw error;
     });
     const now = performance.now();

@@ -6,7 +6,7 @@ import { gzipSync } from 'node:zlib';
 import { CommandError } from '../../common/command-error.ts';
 import { packageFile } from '../../server/package-files.ts';
 import type { StatusReply } from '../node-report.ts';
-import { runAsRoot } from './remote.ts';
+import { say } from '../visible.ts';
 import type { SurveyedNode } from './survey.ts';
 
 const LAUNCHER = '/bin/kvorum';
@@ -23,13 +23,14 @@ export function readRelease(given: string): Buffer | string {
 
 /** Returns the archive for machines without kvorum: the release of the others, or else this program's own. */
 export async function archiveForNewMachines(nodes: readonly SurveyedNode[]): Promise<Buffer> {
-  const other = nodes.find(({ found }) => found.program?.endsWith(LAUNCHER));
-  if (other?.found.program) {
-    const root = other.found.program.slice(0, -LAUNCHER.length);
-    return runAsRoot(other.host, ['tar -I "gzip -1" -cf - -C "$1" "$2"'], [dirname(root), basename(root)]);
+  const other = nodes.find(({ installed }) => installed.program?.endsWith(LAUNCHER));
+  if (other?.installed.program) {
+    const root = other.installed.program.slice(0, -LAUNCHER.length);
+    say(`Fetching the release from ${other.host}`);
+    return other.ssh.run(['tar -I "gzip -1" -cf - -C "$1" "$2"'], [dirname(root), basename(root)]);
   }
   const root = resolve(packageFile('..'));
-  if (!existsSync(join(root, 'libexec/node')) || nodes.some(({ found }) => found.program !== null))
+  if (!existsSync(join(root, 'libexec/node')) || nodes.some(({ installed }) => installed.program !== null))
     throw new CommandError('a machine does not have kvorum yet; pass its archive with --release');
   // The operator's folder may be in this directory, and its secrets must stay here.
   const { files } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { files: string[] };

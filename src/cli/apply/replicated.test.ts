@@ -1,32 +1,27 @@
 import { expect, test, vi } from 'vitest';
-import type { DeclarationsRequest, DeclarationsResponse } from '../../server/http/declarations-route.ts';
-import { confirm } from './confirm.ts';
-import type { LiveCluster } from './live-cluster.ts';
-import { ReplicatedState } from './replicated.ts';
+import { Consent } from './consent.ts';
+import type { Differences } from './live-cluster.ts';
+import { applyDifferences } from './replicated.ts';
 
-vi.mock('./confirm.ts');
 vi.mock('../visible.ts');
-vi.mock('../query-nodes.ts', () => ({ fetchStatus: async () => ({ version: '0.8.0' }) }));
 
-const SHOWN: DeclarationsResponse['differences'] = [
-  { change: 'update', text: 'a changed setting' },
-  { change: 'removal', text: 'an undeclared user' },
-  { change: 'password', text: 'a revoked password' },
+const difference = (change: Differences[number]['change'], text: string) => ({ change, text, action: text });
+const SHOWN = [
+  difference('update', 'a changed setting'),
+  difference('removal', 'an undeclared user'),
+  difference('password', 'a revoked password'),
 ];
 
 /** Returns the differences that the cluster still has afterwards. */
 async function apply({ consents, prunes }: { consents: boolean; prunes: boolean }): Promise<string[]> {
-  let differences = SHOWN.concat({ change: 'update', text: 'an update that was not shown' });
+  let differences = structuredClone(SHOWN).concat(difference('update', 'an update that was not shown'));
   const cluster = {
-    leaderUrl: async () => 'https://n1',
-    ask: async (_method: string, _path: string, { resolve }: DeclarationsRequest) => {
-      differences = differences.filter(({ text }) => !resolve.includes(text));
-      return { differences };
-    },
-  } as unknown as LiveCluster;
-  vi.mocked(confirm).mockResolvedValue(consents);
-  const state = new ReplicatedState(cluster, { settings: [], users: [], password: 'secret' });
-  expect(await state.apply(SHOWN, prunes)).toBe(differences.length === 0);
+    differences: async () => differences,
+    declare: async (resolve: readonly string[]) =>
+      (differences = differences.filter(({ text }) => !resolve.includes(text))),
+  };
+  const consent = new Consent(prunes ? { prune: true } : {}, async () => consents);
+  expect(await applyDifferences(cluster, SHOWN, consent)).toEqual(differences);
   return differences.map(({ text }) => text);
 }
 

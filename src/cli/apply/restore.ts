@@ -6,7 +6,6 @@ import { timeText } from '../../backup/catalogue.ts';
 import { NO_BACKUPS } from '../../backup/errors.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { say } from '../visible.ts';
-import { runAsRoot } from './remote.ts';
 import type { SurveyedNode } from './survey.ts';
 
 const RESTORE = ['systemctl stop kvorum', 'kvorum restore "$@"', 'systemctl start --no-block kvorum'];
@@ -53,13 +52,13 @@ export async function chooseCopy(
 
 export async function restoreCopy({ node, path }: Copy, until: number | null): Promise<void> {
   const args = [...(until === null ? [] : ['--until', timeText(until)]), '--', path];
-  const output = (await runAsRoot(node.host, RESTORE, args)).toString();
+  const output = (await node.ssh.run(RESTORE, args)).toString();
   for (const line of output.match(/^ +(?:complete|warning|keys) .*/gm) ?? []) say(`  ${line}`);
 }
 
 async function copiesOn(node: SurveyedNode): Promise<Copy[]> {
   try {
-    const output = await runAsRoot(node.host, ['kvorum backup list --json']);
+    const output = await node.ssh.run(['kvorum backup list --json']);
     const { archives } = JSON.parse(output.toString()) as { archives: readonly Omit<Copy, 'node'>[] };
     return archives.filter(({ ranges }) => ranges.length > 0).map((archive) => ({ ...archive, node }));
   } catch (error) {

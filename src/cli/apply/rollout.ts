@@ -2,25 +2,36 @@
 import { X509Certificate } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
-import type { ClusterView } from '../../server/engine/status-view.ts';
 import { nodeNameOf } from '../../server/node-name.ts';
 import { valueIn } from '../init/directives.ts';
 import { digestOf, type NodeFiles } from '../init/generate.ts';
 import { say } from '../visible.ts';
-import { ELECTION_MS_MAX, type LiveCluster, obstacleAt, statusAt, waitUntilClear } from './live-cluster.ts';
+import type { StatusReply } from '../node-report.ts';
+import { tryFromNode } from './backup-trial.ts';
+import type { Consent } from './consent.ts';
+import { describeAlarm, stoppingAlarms } from './health.ts';
+import { obstacleToStop, RANK, rankOf } from './majority.ts';
+import {
+  ELECTION_MS_MAX,
+  type LiveCluster,
+  noRouteError,
+  obstacleAt,
+  statusAt,
+  type Statuses,
+  waitUntilClear,
+} from './live-cluster.ts';
 import type { Members } from './members.ts';
-import { install, type InstallReport, readState } from './remote.ts';
+import type { CheckedInstall } from './preflight.ts';
+import { install, readService } from './remote.ts';
 import type { Stage } from './stages.ts';
 import type { SurveyedNode } from './survey.ts';
 
 /** A node takes about two seconds to load changed TLS files, and does not report which CAs it trusts. */
 const CA_LOAD_MS = 4000;
-
-/** The arguments of `install.sh`, and what it would do with the node's final files. */
-export interface CheckedInstall {
-  readonly args: readonly string[];
-  readonly report: InstallReport;
-}
+/** The alarms that a restart raises clear within this time, and a serving node responds. */
+const GRACE_MS = 30_000;
+/** Nodes exchange their health reports, from which some alarms follow, within this time. */
+const REPORT_MS = 1500;
 
 export interface RolloutOptions {
   readonly nodes: readonly SurveyedNode[];
@@ -28,12 +39,16 @@ export interface RolloutOptions {
   readonly members: Members;
   /** By the name of the node. */
   readonly checked: ReadonlyMap<string, CheckedInstall>;
-  readonly allowsDowntime: boolean;
+  /** At the start of the run. */
+  readonly before: Statuses;
+  readonly consent: Consent;
   readonly timeoutMs: number;
 }
 
 export class Rollout {
   readonly #options: RolloutOptions;
+  /** The nodes that were installed without a leader. */
+  readonly #unverified = new Set<SurveyedNode>();
 
   constructor(options: RolloutOptions) {
     this.#options = options;
@@ -43,10 +58,17 @@ export class Rollout {
     for (const stage of stages) await this.#runStage(stage, stages.length === 1);
   }
 
+  /** Waits until all nodes serve with their final files. */
+  async finish(): Promise<void> {
+    for (const node of this.#options.nodes) await this.#awaitReady(node, node.files);
+    for (const node of this.#unverified) await this.#verify(node);
+    await this.#checkLocks();
+  }
+
   /** Without a leader, no node can become ready, so all are installed without a wait. */
-  async #runStage({ title, filesOf }: Stage, isOnlyStage: boolean): Promise<void> {
+  async #runStage({ title, filesOf, changesOnlyCa }: Stage, isOnlyStage: boolean): Promise<void> {
     let hasBegun = false;
-    const { nodes, cluster, members, checked } = this.#options;
+    const { nodes, cluster, members, checked, before } = this.#options;
     let changesCa = false;
     for (const remaining = [...nodes]; ; ) {
       const view = await cluster.view();
@@ -54,35 +76,69 @@ export class Rollout {
       if (node === undefined) break;
       const [files, check] = [filesOf(node), checked.get(node.name)];
       if (files === null || check === undefined) continue;
+      // A node that is cut off would not become ready with its old files. It is the first in the next stage.
+      if (changesOnlyCa && (!before.has(node.name) || rankOf(node, view) < RANK.follower)) continue;
       const { changed, restarts } = isOnlyStage
         ? check.report
-        : await install(node.host, files, [...check.args, '--check']);
+        : await install(node.ssh, files, [...check.args, '--check']);
       if (changed.length === 0 && !restarts) continue;
       if (!hasBegun) say(`\n${title}`);
       hasBegun = true;
       if (restarts) {
         // A dead voter raises the majority. New machines come first, so its successor has joined by now.
-        if (node.found.isServing) await members.removeSurplus();
+        if (node.installed.isServing) await members.removeSurplus();
         await this.#awaitMajorityWithout(node);
       }
+      await this.#checkLocks();
       const waits = cluster.hasHadLeader;
       say(`  ${node.name}: ${restarts ? 'installing and starting' : 'updating its files'}`);
-      await install(node.host, files, [...check.args, '--no-wait']);
-      if (waits) await this.awaitReady(node, files);
+      await install(node.ssh, files, [...check.args, '--no-wait']);
+      if (waits) {
+        await this.#awaitReady(node, files);
+        if (restarts) await sleep(REPORT_MS);
+        if (!changesOnlyCa) await this.#verify(node);
+      } else this.#unverified.add(node);
       changesCa ||= !restarts && changed.some((path) => path.endsWith('/ca.crt'));
     }
     if (changesCa) await sleep(CA_LOAD_MS);
   }
 
+  async #checkLocks(): Promise<void> {
+    await Promise.all(this.#options.nodes.map(({ ssh }) => ssh.checkLock()));
+  }
+
+  /** Throws if the change of this node has made the cluster less healthy. */
+  async #verify(node: SurveyedNode): Promise<void> {
+    const { cluster, checked, before, consent, timeoutMs } = this.#options;
+    if (checked.get(node.name)?.triesBackups) await tryFromNode(node, cluster.target);
+    const alarms = await waitUntilClear(
+      async () =>
+        stoppingAlarms(before, await cluster.statuses('desired'), consent.covers('eviction'))
+          .map(describeAlarm)
+          .join('; ') || null,
+      Math.min(timeoutMs, GRACE_MS),
+    );
+    if (alarms !== null)
+      throw new CommandError(
+        `there is a new alarm after the change of ${node.name}: ${alarms}\nAnother run would continue despite this alarm.`,
+      );
+  }
+
   /** Waits until the node serves with these files. */
-  async awaitReady({ name, host }: SurveyedNode, files: NodeFiles): Promise<void> {
+  async #awaitReady({ name, host, ssh }: SurveyedNode, files: NodeFiles): Promise<void> {
     const { members, timeoutMs } = this.#options;
     const url = valueIn(files['node.conf'], 'http-url') ?? '';
     const { serialNumber } = new X509Certificate(files['node.crt'] ?? '');
+    const unreachable = { since: Infinity, reason: '' };
     const problem = await waitUntilClear(async () => {
       await members.updateAddresses();
       const [obstacle, status] = await Promise.all([obstacleAt(url), statusAt(url)]);
-      if (obstacle !== null || status === null) return obstacle ?? `${url} returns no status`;
+      const isHidden = status === null && (await readService(ssh)).isServing;
+      unreachable.since = isHidden ? Math.min(unreachable.since, performance.now()) : Infinity;
+      unreachable.reason = obstacle ?? `${url} returns no status`;
+      if (status === null)
+        return performance.now() - unreachable.since > GRACE_MS ? null : unreachable.reason;
+      if (obstacle !== null) return obstacle + describeLinks(status);
       if (status.tls?.serial !== serialNumber)
         return status.tls?.problem ?? 'it has not loaded its certificate';
       const { file } = status;
@@ -90,18 +146,19 @@ export class Rollout {
         ? null
         : (file.problem ?? 'it has other files');
     }, timeoutMs);
+    if (unreachable.since < Infinity) throw noRouteError(name, unreachable.reason);
     if (problem !== null)
       throw new CommandError(`${name} is not ready: ${problem}. See journalctl -u kvorum on ${host}`);
   }
 
   /** Waits until the cluster can do without the node. */
   async #awaitMajorityWithout(node: SurveyedNode): Promise<void> {
-    const { nodes, cluster, members, allowsDowntime, timeoutMs } = this.#options;
-    if (allowsDowntime || !(await readState(node.host, null)).isRunning) return;
+    const { nodes, cluster, members, consent, timeoutMs } = this.#options;
+    if (consent.covers('downtime') || !(await readService(node.ssh)).isRunning) return;
     if (!cluster.hasHadLeader) {
       // The cluster may be serving, although this machine cannot reach its HTTP ports.
       let isServing = false;
-      for (const { host } of nodes) isServing ||= (await readState(host, null)).isServing;
+      for (const { ssh } of nodes) isServing ||= (await readService(ssh)).isServing;
       if (!isServing) return;
     }
     let committed: number | undefined;
@@ -110,7 +167,11 @@ export class Rollout {
         await members.updateAddresses();
         const view = await cluster.view();
         if (view === null) return `no leader responds at ${cluster.target.urls.join(', ')}`;
-        return obstacleToStop(node, view, (committed ??= view.commitIndex));
+        const ready = new Set<string>();
+        for (const { id, url, connected } of view.members)
+          if (connected && (await obstacleAt(url)) === null && (await statusAt(url))?.recovering === false)
+            ready.add(id);
+        return obstacleToStop(node, view, ready, (committed ??= view.commitIndex));
       },
       Math.min(timeoutMs, ELECTION_MS_MAX),
     );
@@ -121,46 +182,11 @@ export class Rollout {
   }
 }
 
-function isMemberOf(
-  { url, found }: SurveyedNode,
-  member: { readonly id: string; readonly url: string },
-): boolean {
-  return found.identity === null ? member.url === url : member.id === found.identity.nodeId;
-}
-
-/** Nodes that are down come first, because they add to the majority. New nodes need one to join. */
-export function rankOf(node: SurveyedNode, view: ClusterView | null): number {
-  const member = view?.members.find((each) => isMemberOf(node, each));
-  if (member?.self) return 3;
-  // A node that has lost its address may still report that it is serving.
-  const isCutOff = member !== undefined && (!member.connected || member.url !== node.url);
-  if (node.found.isServing && !isCutOff) return 2;
-  return node.found.identity === null ? 1 : 0;
-}
-
-/** Whether the cluster can still commit while a node is stopped, and `readyOthers` of its voters run. */
-export function keepsMajority(voters: number, readyOthers: number): boolean {
-  return 2 * readyOthers > voters;
-}
-
-/** `committed`: a recent entry, which a voter must have on its disk to count. */
-async function obstacleToStop(
-  node: SurveyedNode,
-  view: ClusterView,
-  committed: number,
-): Promise<string | null> {
-  if (view.changing) return 'a change of the members is in progress';
-  const voters = view.members.filter(({ role }) => role !== 'learner');
-  const others = voters.filter((member) => !isMemberOf(node, member));
-  const unfit: string[] = [];
-  for (const { id, url, connected, match } of others) {
-    const isFit =
-      connected &&
-      (match ?? 0) >= committed &&
-      (await obstacleAt(url)) === null &&
-      (await statusAt(url))?.recovering === false;
-    if (!isFit) unfit.push(nodeNameOf(id));
-  }
-  if (keepsMajority(voters.length, others.length - unfit.length)) return null;
-  return `the other voters are no majority${unfit.length === 0 ? '' : ` (not ready: ${unfit.join(', ')})`}`;
+function describeLinks({ members }: StatusReply): string {
+  const broken = members.flatMap(({ id, url, problem }) =>
+    problem === null ? [] : `${nodeNameOf(id)} at ${url} (${problem})`,
+  );
+  return broken.length === 0
+    ? ''
+    : `; it can't reach ${broken.join(', ')}, so check that the port is open between the machines`;
 }

@@ -1,5 +1,4 @@
 /** Generates the nodes' files, and validates the operator's folder without contacting a machine. */
-import { readdirSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
 import { CommandError } from '../../common/command-error.ts';
@@ -11,7 +10,9 @@ import { readFlag, readPath } from '../../server/config/values.ts';
 import type { DeclarationsRequest } from '../../server/http/declarations-route.ts';
 import { directivesIn, subjectOf, valueIn } from '../init/directives.ts';
 import { Folder } from '../init/folder.ts';
-import { derivedFiles, editNotes, generateAll, type NodeFiles, SETTINGS_FILE } from '../init/generate.ts';
+import { derivedFiles, editNotes, generateAll, type NodeFiles } from '../init/generate.ts';
+import { hasPassword, SETTINGS_FILE, unknownFiles, USERS_FILE } from '../init/layout.ts';
+import { shellLineIn } from '../target/environment-file.ts';
 import { type Machine, type Plan, readBackupLocation } from '../init/plan.ts';
 import { openPlan } from '../init/take-over.ts';
 import { dataDirIn, urlOf } from '../init/templates.ts';
@@ -56,14 +57,15 @@ export async function readSource({ dir, overwrite, dryRun }: ApplyFlags): Promis
   const plan = openPlan(folder);
   if (plan.nodes.length === 0)
     throw new CommandError('cluster.json lists no node; add one with kvorum init --add');
-  generateAll(folder, plan);
+  generateAll(folder, plan, 'apply');
   await folder.write();
   for (const text of [...folder.notes, ...editNotes(folder)]) note(`kvorum: ${text}`);
   if (!overwrite && folder.edited.some((name) => !name.startsWith('operator/')))
     throw new CommandError('the edits of generated files would be lost; --overwrite discards them');
-  rejectUnusedFiles(folder, plan);
+  reportUnknownFiles(folder, plan);
+  checkVariables(folder);
 
-  const shared = readSettings(folder, SETTINGS_FILE);
+  const shared = withSecretUsers(folder, readSettings(folder, SETTINGS_FILE));
   const nodes = plan.nodes.map((node): DesiredNode => {
     const own = ['node.key', 'node.crt'].map((name) => [name, folder.get(`${node.name}/${name}`)] as const);
     const files = { ...derivedFiles(folder, plan, node), ...Object.fromEntries(own) };
@@ -84,13 +86,38 @@ export async function readSource({ dir, overwrite, dryRun }: ApplyFlags): Promis
   return { folder, plan, nodes, declared: { settings, users, password } };
 }
 
-function rejectUnusedFiles(folder: Folder, { nodes }: Plan): void {
-  const used = ['kvorum', ...nodes.map(({ name }) => name)].map((name) => `${name}.conf`);
-  for (const name of readdirSync(folder.pathOf('operator')))
-    if (/^\w.*\.(?:conf|acl)$/i.test(name) && !used.includes(name))
-      throw new CommandError(
-        `${folder.pathOf(`operator/${name}`)} would be ignored; move its lines to one of ${used.join(', ')}, and delete it`,
-      );
+function reportUnknownFiles(folder: Folder, plan: Plan): void {
+  for (const name of unknownFiles(folder, plan)) {
+    const text = `${folder.pathOf(name)} would be ignored; docs/operations/setup.md lists the files that count`;
+    if (/^operator\/\w.*\.(?:conf|acl)$/i.test(name))
+      throw new CommandError(`${text}, so move its lines to one of them`);
+    note(`kvorum: ${text.replace('would be', 'is')}`);
+  }
+}
+
+function withSecretUsers(folder: Folder, settings: ConfigFile): ConfigFile {
+  const path = folder.pathOf(USERS_FILE);
+  if (folder.find('.gitignore')?.trim() !== '*' && settings.lines.some(hasPassword))
+    note(
+      `kvorum: ${settings.path} has a password, and Git does not ignore that file; move users with passwords to ${path}`,
+    );
+  const lines = directivesIn(folder.find(USERS_FILE));
+  if (lines.length === 0) return settings;
+  if (!lines.every((line) => subjectOf(line).startsWith('user ')))
+    throw new CommandError(`${path}: every line must begin with "user"; move settings to kvorum.conf`);
+  const { users } = readConfigFile(path);
+  for (const [name, { location }] of users)
+    if (settings.users.has(name))
+      throw new CommandError(`${location}: kvorum.conf has this user too; keep one of the lines`);
+  return { ...settings, users: new Map([...settings.users, ...users]) };
+}
+
+function checkVariables(folder: Folder): void {
+  const line = shellLineIn(folder.find('operator/kvorum.env') ?? '');
+  if (line > 0)
+    throw new CommandError(
+      `${folder.pathOf('operator/kvorum.env')}:${line}: systemd can't read this line; write one NAME=value on each line, without export`,
+    );
   const [variable] = /(?<=^\s*)KVORUM_\w+/m.exec(folder.find('operator/kvorum.env') ?? '') ?? [];
   if (variable !== undefined)
     throw new CommandError(

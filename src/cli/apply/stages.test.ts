@@ -6,7 +6,9 @@ import { planTransition } from './stages.ts';
 import type { SurveyedNode } from './survey.ts';
 
 function transitionOf(installed: readonly NodeFiles[], files: NodeFiles) {
-  const nodes = installed.map((each) => ({ files, found: { files: each, isRunning: true } }) as SurveyedNode);
+  const nodes = installed.map(
+    (each) => ({ files, installed: { files: each, isRunning: true } }) as SurveyedNode,
+  );
   const { stages, hasNewIssuer } = planTransition(nodes);
   return { hasNewIssuer, staged: stages.map(({ filesOf }) => filesOf(nodes[0]!)!) };
 }

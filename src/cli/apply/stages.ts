@@ -10,6 +10,7 @@ import type { SurveyedNode } from './survey.ts';
 
 export interface Stage {
   readonly title: string;
+  readonly changesOnlyCa?: true;
   /** Returns `null` to leave the node as it is. */
   readonly filesOf: (node: SurveyedNode) => NodeFiles | null;
 }
@@ -26,15 +27,15 @@ export interface Transition {
 
 export function planTransition(nodes: readonly SurveyedNode[]): Transition {
   const desired = nodes.map(({ files }) => files);
-  const running = nodes.flatMap(({ found }) => (found.isRunning ? [found.files] : []));
+  const running = nodes.flatMap(({ installed }) => (installed.isRunning ? [installed.files] : []));
   const ca = [
     ...new Set([...desired, ...running].flatMap((files) => certificatesOf(files, 'ca.crt')).map(String)),
   ].join('');
 
   const wanted = desired.flatMap(secretsOf);
-  const installed = running.flatMap(secretsOf);
-  const countOf = (secret: string): number => installed.filter((each) => each === secret).length;
-  const [current = ''] = [...wanted, ...installed].sort((one, other) => countOf(other) - countOf(one));
+  const inUse = running.flatMap(secretsOf);
+  const countOf = (secret: string): number => inUse.filter((each) => each === secret).length;
+  const [current = ''] = [...wanted, ...inUse].sort((one, other) => countOf(other) - countOf(one));
   const secret = [...new Set([current, ...wanted])].slice(0, 2).join(' ');
   const replacesSecret = !wanted.includes(current);
 
@@ -42,8 +43,9 @@ export function planTransition(nodes: readonly SurveyedNode[]): Transition {
   if (!trustAll(running, desired))
     stages.push({
       title: 'Adding the new CA',
-      filesOf: ({ found, files }) =>
-        found.isRunning ? { ...found.files, 'install.sh': files['install.sh'], 'ca.crt': ca } : null,
+      changesOnlyCa: true,
+      filesOf: ({ installed, files }) =>
+        installed.isRunning ? { ...installed.files, 'install.sh': files['install.sh'], 'ca.crt': ca } : null,
     });
   if (replacesSecret || !trustAll(desired, running))
     stages.push({
@@ -61,7 +63,7 @@ export function planTransition(nodes: readonly SurveyedNode[]): Transition {
 
 /** Goes by signatures, because two CAs can have the same name. */
 function hasNewIssuer(nodes: readonly SurveyedNode[]): boolean {
-  const inUse = nodes.flatMap(({ found: { files } }) =>
+  const inUse = nodes.flatMap(({ installed: { files } }) =>
     certificatesOf(files, 'ca.crt').filter((each) => trustAll([{ 'ca.crt': String(each) }], [files])),
   );
   return (
@@ -78,7 +80,7 @@ export function secretsOf(files: NodeFiles): string[] {
 }
 
 /** A corrupt file on a machine counts as empty, so that it can be replaced. */
-function certificatesOf(files: NodeFiles, name: string): X509Certificate[] {
+export function certificatesOf(files: NodeFiles, name: string): X509Certificate[] {
   try {
     return certificatesIn(files[name] ?? '');
   } catch {

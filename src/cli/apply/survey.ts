@@ -1,39 +1,48 @@
-/** Reads the state of all machines, and checks that they and the folder belong together. */
+/** Locks and reads all machines, and checks that they and the folder belong together. */
 import { CommandError } from '../../common/command-error.ts';
 import { dataDirIn, ownerOf } from '../init/templates.ts';
 import type { ApplyFlags } from './flags.ts';
-import { type MachineState, readState, Unreachable } from './remote.ts';
+import { type MachineState, readState } from './remote.ts';
+import { type SshConnection, Unreachable } from './ssh.ts';
 import type { DesiredNode, Source } from './source.ts';
 
 export interface SurveyedNode extends DesiredNode {
   /** Its machine at the start of this run. */
-  readonly found: MachineState;
+  readonly installed: MachineState;
+  readonly ssh: SshConnection;
 }
 
-export async function survey({ plan, nodes }: Source, flags: ApplyFlags): Promise<SurveyedNode[]> {
+export async function survey(
+  { plan, nodes }: Source,
+  flags: ApplyFlags,
+  logIn: typeof SshConnection.open,
+): Promise<SurveyedNode[]> {
   const { skip = [] } = flags;
   const names = nodes.map(({ name }) => name);
   const included = nodes.filter(({ name }) => !skip.includes(name));
   if (included.length === 0 || skip.some((name) => !names.includes(name)))
     throw new CommandError(`--skip: specify some of ${names.join(', ')}`);
   const surveyed: SurveyedNode[] = [];
-  // One at a time, because ssh may ask a question.
-  for (const node of included) {
-    const found = await readState(node.host, dataDirIn(node.files['kvorum.conf'])).catch((error: unknown) => {
+  // All copies of the folder take the locks in the same order.
+  for (const node of included.sort((one, other) =>
+    one.name.localeCompare(other.name, 'en', { numeric: true }),
+  )) {
+    const ssh = await logIn(node.host).catch((error: unknown) => {
       if (!(error instanceof Unreachable)) throw error;
       throw new CommandError(
-        `${error.message}; correct its address in cluster.json, or pass --skip ${node.name}`,
+        `${error.message}; correct its address in cluster.json, or pass --skip ${node.name} if it is down`,
       );
     });
-    checkOwner({ ...node, found }, plan.id);
-    surveyed.push({ ...node, found });
+    const installed = await readState(ssh, dataDirIn(node.files['kvorum.conf']));
+    checkOwner({ ...node, ssh, installed }, plan.id);
+    surveyed.push({ ...node, ssh, installed });
   }
   checkData(surveyed, flags);
   return surveyed;
 }
 
-function checkOwner({ name, host, found }: SurveyedNode, id: string): void {
-  const owner = ownerOf(found.files['node.conf']);
+function checkOwner({ name, host, installed }: SurveyedNode, id: string): void {
+  const owner = ownerOf(installed.files['node.conf']);
   if (owner === null) return;
   if (owner.id !== id)
     throw new CommandError(
@@ -46,9 +55,9 @@ function checkOwner({ name, host, found }: SurveyedNode, id: string): void {
 }
 
 function checkData(nodes: readonly SurveyedNode[], { newCluster, restore }: ApplyFlags): void {
-  const withData = nodes.filter(({ found }) => found.identity !== null);
+  const withData = nodes.filter(({ installed }) => installed.identity !== null);
   const namesOf = (some: readonly SurveyedNode[]): string => some.map(({ name }) => name).join(', ');
-  const clusters = Map.groupBy(withData, ({ found }) => found.identity?.clusterId);
+  const clusters = Map.groupBy(withData, ({ installed }) => installed.identity?.clusterId);
   if (clusters.size > 1)
     throw new CommandError(
       `the machines have the data of different clusters (${Array.from(clusters.values(), namesOf).join('; ')}). After a recovery or a restore, stop the other nodes and move their data directories away`,
@@ -58,8 +67,8 @@ function checkData(nodes: readonly SurveyedNode[], { newCluster, restore }: Appl
       `there is data on ${namesOf(withData)}; leave out --restore to keep it, or stop all nodes and move their data directories away`,
     );
   // install.sh looks for data in the previous directory too.
-  const changesDirectory = ({ files, found }: SurveyedNode): boolean =>
-    found.isServing && dataDirIn(files['kvorum.conf']) !== dataDirIn(found.files['kvorum.conf']);
+  const changesDirectory = ({ files, installed }: SurveyedNode): boolean =>
+    installed.isServing && dataDirIn(files['kvorum.conf']) !== dataDirIn(installed.files['kvorum.conf']);
   if (withData.length === 0 && !nodes.some(changesDirectory) && restore === undefined && !newCluster)
     throw new CommandError(
       'no machine has data; mount their disks, pass --restore to start from the backups, or pass --new-cluster to start empty',

@@ -12,7 +12,7 @@ import { CommandError } from '../../common/command-error.ts';
 import { replaceFile } from '../../files/export.ts';
 import { normalizedText } from '../../formats/text.ts';
 
-const CHECKSUMS_FILE = 'checksums';
+export const CHECKSUMS_FILE = 'checksums';
 /** These hold no secret, and are copied to programs that run as other users. */
 const PUBLIC_FILE = /\.crt$|\/haproxy\.cfg$/;
 
@@ -39,10 +39,9 @@ export class Folder {
     return join(this.dir, name);
   }
 
-  /** Returns `null` if there is no such file. */
+  /** Returns the text without trailing spaces; `null` if there is no such file. */
   find(name: string): string | null {
-    const pending = this.#pending.get(name);
-    return pending === undefined ? this.#onDisk(name) : pending;
+    return this.#untrimmed(name)?.replaceAll(/[ \t]+$/gm, '') ?? null;
   }
 
   /** `parse` throws if the content is corrupt. */
@@ -50,7 +49,7 @@ export class Folder {
     const [path, text] = [this.pathOf(name), this.find(name)];
     if (text === null)
       throw new CommandError(
-        `${path} is missing; specify with --dir the complete directory that kvorum init wrote, or see kvorum init --rebuild`,
+        `${path} is missing; specify with --dir the complete directory that kvorum init wrote, add the secrets if it is from Git, or see kvorum init --rebuild`,
       );
     const remedy = name.startsWith('operator/') ? 'restore it from a copy' : 'delete it to get a new one';
     if (text.trim() === '') throw new CommandError(`${path} is empty; ${remedy}`);
@@ -69,8 +68,11 @@ export class Folder {
   /** Sets a file that follows from others. Returns false if it was edited, and is kept. */
   generate(name: string, text: string | null): boolean {
     if (text !== null) this.#checksums.add(checksumLine(name, text));
-    const present = this.find(name);
-    if (present !== null && !this.hasGenerated(name, present) && !this.#overwrites) {
+    // Release 0.8.0 copied trailing spaces from the sources.
+    const isEdited = [this.find(name), this.#untrimmed(name)].every(
+      (present) => present !== null && !this.hasGenerated(name, present),
+    );
+    if (isEdited && !this.#overwrites) {
       this.edited.push(name);
       return false;
     }
@@ -84,16 +86,19 @@ export class Folder {
 
   /** Lets {@link generate} replace the present content of a file. */
   markUnedited(name: string): void {
-    this.#checksums.add(checksumLine(name, this.find(name) ?? ''));
+    this.#checksums.add(checksumLine(name, this.#untrimmed(name) ?? ''));
   }
 
   async write(): Promise<void> {
     // After an interruption, both versions of a file must count as unedited.
     await this.#write(CHECKSUMS_FILE, `${[...this.#checksums].join('\n')}\n`);
     for (const [name, text] of this.#pending) await this.#write(name, text);
+    this.#pending.clear();
   }
 
-  #onDisk(name: string): string | null {
+  #untrimmed(name: string): string | null {
+    const pending = this.#pending.get(name);
+    if (pending !== undefined) return pending;
     return existsSync(this.pathOf(name)) ? normalizedText(readFileSync(this.pathOf(name))) : null;
   }
 

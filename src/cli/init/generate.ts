@@ -2,6 +2,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { messageOf } from '../../backup/errors.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { toText, utf8Of } from '../../formats/text.ts';
@@ -9,7 +10,9 @@ import { COPIED_FILES, digestOfFiles } from '../../server/config/generated.ts';
 import { certificatesIn, newKey, nodeCertificate, type Pair } from './certificates.ts';
 import { directivesIn } from './directives.ts';
 import type { Folder } from './folder.ts';
-import { checkedPlan, type Machine, type Plan } from './plan.ts';
+import { ENVIRONMENT_FILE, HAPROXY_FILE, PLAN_FILE, SETTINGS_FILE, USERS_FILE } from './layout.ts';
+import type { Machine, Plan } from './plan.ts';
+import { parsePlan } from './plan-file.ts';
 import {
   generatedSettings,
   haproxyConfig,
@@ -21,14 +24,8 @@ import {
   systemdUnit,
 } from './templates.ts';
 
-export const PLAN_FILE = 'operator/cluster.json';
-export const SETTINGS_FILE = 'operator/kvorum.conf';
-export const HAPROXY_FILE = 'operator/haproxy.cfg';
 /** Clients use these names for a load balancer on their own machine, or for an SSH tunnel. */
 export const LOOPBACK_NAMES: readonly string[] = ['localhost', '127.0.0.1'];
-
-/** Only release 0.7.0 wrote `backupTo`. */
-const PLAN_FIELDS: readonly string[] = ['id', 'port', 'tlsNames', 'nodes', 'name', 'host', 'backupTo'];
 
 /** The contents of a node's files, by name. */
 export type NodeFiles = Readonly<Partial<Record<string, string>>>;
@@ -36,37 +33,47 @@ export type NodeFiles = Readonly<Partial<Record<string, string>>>;
 export function savedPlan(folder: Folder): Plan {
   const text = folder.get(PLAN_FILE);
   try {
-    const saved = JSON.parse(text) as Plan;
-    const fields = [saved, ...saved.nodes].flatMap((each) => Object.keys(each));
-    const unknown = fields.find((field) => !PLAN_FIELDS.includes(field));
-    if (unknown !== undefined) throw new CommandError(`the field "${unknown}" is not known; remove it`);
-    return checkedPlan(saved);
+    return parsePlan(text);
   } catch (error) {
     throw new CommandError(`${folder.pathOf(PLAN_FILE)} is invalid: ${messageOf(error)}`);
   }
 }
 
-/** `renews`: whether certificates are issued even if they still fit. */
-export function generateAll(folder: Folder, plan: Plan, renews = false): void {
+/**
+ * `renew` issues certificates even if they still fit. `apply` keeps the paths in `env`, so that a copy of the
+ * folder in another place stays as it is.
+ */
+export function generateAll(folder: Folder, plan: Plan, purpose: 'init' | 'renew' | 'apply'): void {
   for (const node of plan.nodes) {
     const files = derivedFiles(folder, plan, node);
     for (const name of new Set([...Object.keys(files), ...OPTIONAL_FILES]))
       folder.generate(`${node.name}/${name}`, files[name] ?? null);
-    provideCertificate(folder, plan, node, renews);
+    provideCertificate(folder, plan, node, purpose === 'renew');
   }
   const environment = utf8Of(operatorEnvironment(plan, resolve(folder.dir, 'operator')));
+  const present = folder.find(ENVIRONMENT_FILE) ?? '';
+  const keepsPaths = purpose === 'apply' && withoutPaths(present) === withoutPaths(environment);
   for (const [name, text] of [
     [HAPROXY_FILE, haproxyConfig(plan)],
-    ['operator/env', environment],
+    [ENVIRONMENT_FILE, keepsPaths ? present : environment],
   ] as const)
     folder.generate(`${name}.new`, folder.generate(name, text) ? null : text);
   // Written last, so that the plan never lists a node whose folder is incomplete.
-  folder.set(PLAN_FILE, `${JSON.stringify(plan, null, 2)}\n`);
+  if (!isDeepStrictEqual(JSON.parse(folder.find(PLAN_FILE) ?? 'null'), plan))
+    folder.set(PLAN_FILE, `${JSON.stringify(plan, null, 2)}\n`);
+}
+
+function withoutPaths(environment: string): string {
+  return environment.replaceAll(/(?<=^export KVORUM_\w+_(?:CA|FILE)=).*(?=operator.[\w.-]+'?$)|'$/gm, '');
 }
 
 /** Returns all files of a node but its key and certificate, which have no other source. */
 export function derivedFiles(folder: Folder, plan: Plan, node: Machine): NodeFiles {
-  const settings = generatedSettings(folder.get(SETTINGS_FILE), folder.find(`operator/${node.name}.conf`));
+  const settings = generatedSettings([
+    folder.get(SETTINGS_FILE),
+    folder.find(USERS_FILE),
+    folder.find(`operator/${node.name}.conf`),
+  ]);
   const optional = OPTIONAL_FILES.filter((name) => folder.find(`operator/${name}`)?.trim());
   return {
     ...Object.fromEntries(

@@ -14,7 +14,8 @@ import { type JsonFlag, note, print } from '../visible.ts';
 import { newAuthority } from './certificates.ts';
 import { valueIn } from './directives.ts';
 import { Folder } from './folder.ts';
-import { editNotes, generateAll, PLAN_FILE, SETTINGS_FILE } from './generate.ts';
+import { editNotes, generateAll } from './generate.ts';
+import { GITIGNORE, PLAN_FILE, SETTINGS_FILE } from './layout.ts';
 import { type Action, adviceFor, remainingCommands } from './next-steps.ts';
 import { checkedPlan, type Machine, type Plan, readBackupLocation } from './plan.ts';
 import { rebuild } from './rebuild.ts';
@@ -49,7 +50,8 @@ async function writeFolders(addresses: readonly string[], flags: InitFlags, sets
     tlsNames: [...before.tlsNames, ...(flags.tlsName ?? [])],
     nodes: withMachines(folder, before.nodes, added),
   });
-  generateAll(folder, plan, action === 'renew');
+  if (folder.find('.gitignore') === null) folder.set('.gitignore', GITIGNORE);
+  generateAll(folder, plan, action === 'renew' ? action : 'init');
   await folder.write();
   for (const text of [...folder.notes, ...editNotes(folder)]) note(`kvorum: ${text}`);
 
@@ -88,7 +90,6 @@ async function earlierPlan(
     throw new CommandError(
       `${folder.dir} is not empty; use --add or --renew for the cluster in it, edit its operator/cluster.json, or choose another --dir`,
     );
-  folder.set('.gitignore', '*\n');
   return action === 'create' ? newCluster(folder, flags) : rebuild(folder, addresses);
 }
 

@@ -3,12 +3,15 @@ import { X509Certificate } from 'node:crypto';
 import { CommandError } from '../../common/command-error.ts';
 import { hostOf } from '../../server/addresses.ts';
 import { readFlag, readPeers } from '../../server/config/values.ts';
-import { readInstalledFiles } from '../apply/remote.ts';
+import { readState } from '../apply/remote.ts';
+import { SshConnection } from '../apply/ssh.ts';
 import { newAuthority } from './certificates.ts';
 import { valueIn } from './directives.ts';
 import type { Folder } from './folder.ts';
 import { LOOPBACK_NAMES, type NodeFiles } from './generate.ts';
 import { checkedPlan, type Plan, readAddress } from './plan.ts';
+import { hasPassword, SETTINGS_FILE, USERS_FILE } from './layout.ts';
+import { latestOf, setBases } from './revision.ts';
 import { takeOver } from './take-over.ts';
 import { ownerOf } from './templates.ts';
 
@@ -17,6 +20,7 @@ interface Fetched {
   readonly id: string;
   readonly host: string;
   readonly files: NodeFiles;
+  readonly revision: string;
 }
 
 /** Reads the machines at `addresses`, and their peers. */
@@ -51,21 +55,39 @@ export async function rebuild(folder: Folder, addresses: readonly string[]): Pro
   for (const { name, files } of fetched)
     for (const [file, text = ''] of Object.entries(files)) folder.set(`${name}/${file}`, text);
   takeOver(folder, plan);
+  separateUsers(folder);
+  setBases(
+    folder,
+    latestOf(
+      fetched.map(({ revision }) => revision),
+      plan.id,
+    ),
+  );
   const { cert, key } = newAuthority(`kvorum CA ${plan.id} ${Date.now()}`);
   folder.set('operator/ca.crt', `${folder.get('operator/ca.crt').trim()}\n${cert}`);
   folder.set('operator/ca.key', key);
   return plan;
 }
 
+/** Keeps their passwords out of Git, also those in comments. */
+function separateUsers(folder: Folder): void {
+  const lines = folder.get(SETTINGS_FILE).split('\n');
+  const isSecret = (line: string): boolean => hasPassword(line.replace(/^[\s#]+/, ''));
+  if (!lines.some(isSecret)) return;
+  folder.set(USERS_FILE, `${lines.filter(isSecret).join('\n')}\n`);
+  folder.set(SETTINGS_FILE, lines.filter((line) => !isSecret(line)).join('\n'));
+}
+
 async function fetchNode(address: string, clusterId: string | undefined): Promise<Fetched> {
   const host = readFlag('address', address, readAddress);
-  const files = await readInstalledFiles(host);
+  await using ssh = await SshConnection.open(host);
+  const { files, revision } = await readState(ssh, null);
   const owner = ownerOf(files['node.conf']);
   if (owner === null) throw new CommandError(`${host} has no node from kvorum init`);
   if (owner.id !== (clusterId ?? owner.id)) throw new CommandError(`${host} belongs to another cluster`);
   // The address for ssh may be another one than that of the node.
   const url = valueIn(files['node.conf'], 'http-url');
-  return { ...owner, host: url === null ? host : hostOf(url), files };
+  return { ...owner, host: url === null ? host : hostOf(url), files, revision };
 }
 
 /** The first name of a certificate is that of its node. */

@@ -5,7 +5,8 @@
 import { INCLUDE_LINE } from '../../server/config/generated.ts';
 import { directivesIn, subjectOf, valueIn } from './directives.ts';
 import type { Folder } from './folder.ts';
-import { derivedFiles, HAPROXY_FILE, PLAN_FILE, savedPlan, SETTINGS_FILE } from './generate.ts';
+import { derivedFiles, savedPlan } from './generate.ts';
+import { ENVIRONMENT_FILE, HAPROXY_FILE, PLAN_FILE, SETTINGS_FILE } from './layout.ts';
 import type { Plan } from './plan.ts';
 import { GENERATED_HEADER, OPTIONAL_FILES, SECRET_FILES, sharedSettings } from './templates.ts';
 
@@ -38,7 +39,7 @@ export function takeOver(folder: Folder, plan: Plan): void {
   }
   splitSettings(folder, plan);
   for (const name of [...copiesOf('install.sh'), ...copiesOf('ca.crt')]) folder.markUnedited(name);
-  const replaced = [HAPROXY_FILE, 'operator/env'];
+  const replaced = [HAPROXY_FILE, ENVIRONMENT_FILE];
   for (const node of plan.nodes) {
     const files = derivedFiles(folder, plan, node);
     for (const file of ['node.conf', 'kvorum.service']) {

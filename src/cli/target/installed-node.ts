@@ -12,6 +12,7 @@ import { readConfig } from '../../server/config/read.ts';
 import { ConfigError } from '../../server/config/values.ts';
 import { note } from '../visible.ts';
 import { CONFIG_VARIABLE, DEFAULT_CONFIG } from './defaults.ts';
+import { variablesOf } from './environment-file.ts';
 
 export interface InstalledNode extends Config {
   /** The path of the configuration file. */
@@ -50,11 +51,9 @@ export function findInstalledNode(isOptional = false): InstalledNode | null {
   }
 }
 
-/** Reads `NAME=value` lines. As in systemd, and unlike in Node's `parseEnv`, a value may contain `#`. */
 function variablesIn(path: string): Record<string, string> {
   try {
-    const lines = readFileSync(path, 'utf8').matchAll(/^[ \t]*(\w+)[ \t]*=[ \t]*(["']?)(.*?)\2[ \t]*$/gm);
-    return Object.fromEntries(Array.from(lines, ([, name = '', , value = '']) => [name, value]));
+    return variablesOf(readFileSync(path, 'utf8'));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return {};
     throw error;

@@ -1,5 +1,6 @@
 /** TLS for the CLI, which connects to nodes as a client. */
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import type { SecureContextOptions } from 'node:tls';
 import { dialWith } from '../../transport/dial.ts';
 import { performHandshake } from '../../transport/handshake.ts';
@@ -10,7 +11,7 @@ import { contextOf, pairIn, readTlsFile, trustIn } from './files.ts';
 type TlsFiles = Pick<Config, 'tlsCa' | 'tlsCert' | 'tlsKey'>;
 
 /** Starts TLS on a connection to `host`, with a timeout of `msMax`. */
-export type Secure = (socket: Socket, host: string, msMax: number) => Promise<Socket>;
+export type Secure = (socket: Duplex, host: string, msMax: number) => Promise<Socket>;
 
 /**
  * Enables TLS for all HTTP requests from this process to nodes, and returns a function that does the same for

@@ -7,13 +7,22 @@ import { VERSION } from '../../../../src/server/version.ts';
 import { RELEASES } from '../../../support/release.ts';
 import { canOperate, commandsUnder, HOSTS, Operator, PATIENTLY, STEP } from './operator.ts';
 
-/** Stands before ssh. It logs the arguments, and kills its caller the first time that it sees a step. */
-const KILLING_SSH = `#!/bin/sh
+/** Stands before ssh, and logs the arguments. */
+const LOGGING_SSH = `#!/bin/sh
 echo "$@" >>ssh-arguments
-cat >ssh-input.$$
-if mkdir "step-$(echo "$@" | cat - ssh-input.$$ | cksum)" 2>/dev/null; then kill -9 $PPID; fi
-exec /usr/bin/ssh "$@" <ssh-input.$$
+exec /usr/bin/ssh "$@"
 `;
+
+/** Kills kvorum apply the first time that it announces an installation in a stage. */
+const KILLED_APPLY = `PATH=shims:$PATH kvorum apply --dir Ann* >output &
+while read -r line; do
+  echo "$line"
+  case $line in
+    Installing*) stage=$line ;;
+    *': installing'*) if mkdir "step $stage $line" 2>/dev/null; then sleep 0.2; kill -9 $!; fi ;;
+  esac
+done <output
+wait $!`;
 
 /** Stands before mv on a machine. Every change of install.sh ends with a rename. */
 const KILLING_MV = `#!/bin/sh
@@ -129,9 +138,9 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     await operator.type('cp -r cluster outdated');
     operator.edit('cluster-secret', () => secrets[2]!);
     operator.edit('kvorum.conf', (text) => `${text}user "o'$(id)" on >sesame\n`);
-    await operator.type('mkdir shims; ln -s cluster "Ann\'s \\$(id) cluster"');
-    writeFileSync(operator.pathOf('shims/ssh'), KILLING_SSH, { mode: 0o755 });
-    expect(await repeat('PATH=shims:$PATH kvorum apply --dir Ann*', /code 137/)).toBeGreaterThan(12);
+    await operator.type('mkdir shims; mkfifo output; ln -s cluster "Ann\'s \\$(id) cluster"');
+    writeFileSync(operator.pathOf('shims/ssh'), LOGGING_SSH, { mode: 0o755 });
+    expect(await repeat(KILLED_APPLY, /code 137/)).toBe(6);
     await operator.expectVoters('n1', 'n2', 'n3');
     await operator.expectServing();
     expect(await operator.redis('ACL USERS')).toBe("default\no'$(id)");
@@ -140,9 +149,77 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
   });
 
   test('rejects an outdated copy of the folder', async () => {
-    await expectRejected('kvorum apply --dir outdated --prune', 'got its kvorum.conf from another copy');
-    await operator.type('cp cluster/operator/kvorum.conf outdated/operator');
-    await expectRejected('kvorum apply --dir outdated', 'got its cluster-secret from another copy');
+    await expectRejected(
+      'kvorum apply --dir outdated --prune',
+      'has changed operator/kvorum.conf, operator/cluster-secret',
+    );
+    await operator.type('cp cluster/operator/{kvorum.conf,revision} outdated/operator');
+    await expectRejected('kvorum apply --dir outdated', 'has changed operator/cluster-secret');
+  });
+
+  test('asks before a new machine gets a secret, and leaves the files of others alone', async () => {
+    await operator.addMachine('10.0.0.12');
+    const machine = operator.at('10.0.0.12');
+    await operator.type(
+      'cp -r cluster mistyped; sed -i s/10.0.0.2/10.0.0.12/ mistyped/operator/cluster.json',
+    );
+    await expectRejected(
+      'echo n | script -qec "kvorum apply --prune --dir mistyped" /dev/null',
+      /right machine.*cancelled/s,
+    );
+    expect(await machine.run('ls -d /etc/kvorum /opt/* /run/kvorum-install.lock 2>/dev/null || true')).toBe(
+      '',
+    );
+    await machine.run('mkdir -p /srv/disk/other');
+    await expectRejected(
+      'echo data-dir /srv/disk >>mistyped/operator/n2.conf; kvorum apply --dir mistyped',
+      '/srv/disk/other is not a file of kvorum',
+    );
+    await operator.destroyMachine('10.0.0.12');
+  });
+
+  test('rejects a memory that is too small, and a bucket that does not work', async () => {
+    await operator.redis(`-n 1 -r 40 EVAL "redis.call('SET', redis.call('INCR', 'n'), ('x'):rep(2^20))" 0`);
+    await operator.type('cp -r cluster risky; echo memory 128mb >risky/operator/n1.conf');
+    await expectRejected('kvorum apply --dir risky --prune', /keys would be evicted.*--allow-eviction/s);
+    await operator.redis('-n 1 FLUSHDB');
+    await operator.type(`echo backup-to s3://bucket >risky/operator/n1.conf
+      printf '%s\\n' AWS_ENDPOINT_URL=http://127.0.0.1:9 AWS_{ACCESS_KEY_ID,SECRET_ACCESS_KEY}=a >risky/operator/kvorum.env`);
+    await expectRejected('kvorum apply --dir risky', /s3:..bucket does not work.*No node was changed/s);
+  });
+
+  test('stops at a new alarm, which does not block its repair', async () => {
+    await operator.type(`cp -r cluster/n? risky; for n in cluster/n?; do
+      openssl x509 -in $n/node.crt -CA cluster/operator/ca.crt -CAkey cluster/operator/ca.key -days 2 -out short.crt
+      mv short.crt $n/node.crt
+    done`);
+    const failure = await operator.type('kvorum apply --timeout 10s').catch(String);
+    expect(failure).toMatch(/new alarm after the change of n\d: certificate-expiring.*To go back/s);
+    expect(failure.match(/: updating/g)).toHaveLength(1);
+    expect(await operator.type('cp -r risky/n? cluster; kvorum apply')).toMatch(
+      /alarms before this run.*Ready/s,
+    );
+  });
+
+  test('makes a second run wait, until the first has been silent for too long', async () => {
+    const output = await operator.type(`kvorum apply --restart >output 2>&1 &
+      exec 3<output; read -r _ <&3; kill -STOP $!
+      kvorum apply; kill -CONT $!; cat <&3`);
+    expect(output).toMatch(/Waiting for another run.*admin started.*Ready.*connection to \S+ was lost/s);
+    expect(output).not.toContain('installing');
+  });
+
+  test('changes the CA together with an address, over a connection that ssh shares', async () => {
+    await operator.type(`kvorum cluster transfer n1
+      cat other/operator/ca.crt >>cluster/operator/ca.crt; cp other/operator/ca.key cluster/operator
+      printf '%s\\n' 'ControlMaster auto' 'ControlPath ~/%h.socket' 'ControlPersist 10m' >>.ssh/config`);
+    await operator.updateClients();
+    await operator.at('10.0.0.3').moveTo('10.0.0.33');
+    operator.edit('cluster.json', (text) => text.replace('10.0.0.3', '10.0.0.33'));
+    await operator.type('kvorum apply --new-ca --timeout 60s');
+    await operator.updateClients();
+    await operator.expectVoters('n1', 'n2', 'n3');
+    await operator.expectServing();
   });
 
   test('has a script that also works alone, and keeps edits', async () => {

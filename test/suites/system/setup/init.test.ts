@@ -12,6 +12,8 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { readSource } from '../../../../src/cli/apply/source.ts';
+import { basesIn, hashesIn } from '../../../../src/cli/init/revision.ts';
 import { hasTool } from '../../../support/tools.ts';
 import { kvorum, run, startKvorum } from '../../../support/processes.ts';
 import { emptyCluster, folder } from '../../../support/resources.ts';
@@ -130,13 +132,35 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     expect(await init('--json')).toMatch(/n2.kvorum.conf was edited.*haproxy.cfg.new/s);
   });
 
-  test('generates the same files from sources in UTF-16 with CRLF', async () => {
-    const { dir, init, changedBy } = newDirectory();
-    await init('127.0.0.1');
-    for (const name of ['operator/kvorum.conf', 'operator/password', 'operator/cluster.json'])
-      writeFileSync(join(dir, name), `\ufeff${filesIn(dir)[name]!.replaceAll('\n', '\r\n')}`, 'utf16le');
-    expect(await changedBy('--json')).toEqual(['operator/cluster.json']);
-  });
+  test.each([
+    ['utf8', '\ufeff', '\n'],
+    ['utf8', '', '\r\n'],
+    ['utf8', '', ' \t\n'],
+    ['utf16le', '\ufeff', ' \r\n'],
+  ] as const)(
+    'gives the same result for files in %s that begin with %j, and whose lines end with %j',
+    async (encoding, start, end) => {
+      const { dir, init } = newDirectory();
+      await init('127.0.0.1');
+      const optional = {
+        'kvorum.env': 'A=b',
+        'users.acl': 'user shop on >a',
+        'n1.conf': 'heartbeat 300',
+        revision: '7',
+      };
+      for (const [name, line] of Object.entries(optional))
+        writeFileSync(join(dir, 'operator', name), `${line}\n`);
+      const result = async () => {
+        const { folder: files, plan, nodes, declared } = await readSource({ dir, timeout: '' });
+        const password = await run('sh', ['-c', '. operator/env; printenv REDISCLI_AUTH'], { cwd: dir });
+        return [nodes, declared, password, files.edited, hashesIn(files, plan), basesIn(files)];
+      };
+      const clean = await result();
+      for (const [name, text] of Object.entries(filesIn(dir)))
+        writeFileSync(join(dir, name), start + text.replaceAll('\n', end), encoding);
+      expect(await result()).toEqual(clean);
+    },
+  );
 
   test('issues certificates from the CA that matches the key', async () => {
     const [{ dir, init }, other] = [newDirectory(), newDirectory()];
@@ -167,6 +191,17 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     ['operator/kvorum.conf', 'require-bootstrap-marker no', 'keep the lines'],
     ['operator/kvorum.conf', 'backup-to /tmp/backups', 'is in /tmp'],
     ['operator/kvorum.env', 'KVORUM_PASSWORD=sesame', 'sets KVORUM_PASSWORD'],
+    ['operator/kvorum.env', 'export AWS_SECRET_ACCESS_KEY=sesame', "kvorum.env:1: systemd can't read"],
+    [
+      'operator/kvorum.env',
+      'AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=sesame',
+      "kvorum.env:1: systemd can't read",
+    ],
+    ['operator/users.acl', 'heartbeat 300', 'must begin with "user"'],
+    ['operator/kvorum.conf', 'user shop on >sesame', 'Git does not ignore that file'],
+    ['operator/n1.env', 'A=b', 'n1.env is ignored'],
+    ['operator/n1.conf.txt', 'heartbeat 300', 'n1.conf.txt is ignored'],
+    ['kvorum.conf', 'heartbeat 300', 'kvorum.conf is ignored'],
     ['n1/kvorum.conf', 'heartbeat 300', '--overwrite discards them'],
     ['operator/kvorum.conf', 'heartbeat 300', "ssh can't be started"],
   ])('lets apply check %s with "%s" before it needs ssh', async (name, line, message) => {

@@ -2,6 +2,7 @@
 import {
   appendFileSync,
   copyFileSync,
+  existsSync,
   mkdirSync,
   readFileSync,
   rmSync,
@@ -13,7 +14,7 @@ import { afterAll, beforeAll, expect } from 'vitest';
 import { commandsOf, ROOT, sourcesOf } from '../../../support/examples.ts';
 import { Program, run } from '../../../support/processes.ts';
 import { hasTool } from '../../../support/tools.ts';
-import { canRunContainers, type Machine, Site } from './site.ts';
+import { canRunContainers, JUMP_HOST, type Machine, type Place, Site } from './site.ts';
 
 export const HOSTS = ['10.0.0.1', '10.0.0.2', '10.0.0.3'] as const;
 export const PATIENTLY = { timeout: 90_000, interval: 500 };
@@ -22,7 +23,7 @@ export const STEP = { timeout: 900_000 };
 const PAUSES_FILE = process.env['KVORUM_TEST_PAUSES_FILE'];
 
 export function canOperate(): boolean {
-  return ['openssl', 'redis-cli', 'haproxy'].every(hasTool) && canRunContainers();
+  return ['openssl', 'redis-cli', 'haproxy', 'git'].every(hasTool) && canRunContainers();
 }
 
 /** Returns the commands under a heading of a page in docs/operations. */
@@ -39,12 +40,18 @@ export class Operator {
   #application: Program | undefined;
   #checkedWrites = 0;
 
+  readonly #place: Place;
+
   /** Call in a `describe`, whose tests then share three machines. */
-  constructor() {
+  constructor(place: Place = 'site') {
+    this.#place = place;
     beforeAll(async () => {
       this.#site = await Site.start();
       for (const host of HOSTS) await this.addMachine(host);
       await this.#run('touch variables; mkdir client');
+      if (place === 'site') return;
+      await this.#site.addMachine(JUMP_HOST);
+      appendFileSync(this.pathOf('.ssh/config'), `Host * !${JUMP_HOST}\nProxyJump ${JUMP_HOST}\n`);
     }, STEP.timeout);
     afterAll(() => this.#site.stop(), STEP.timeout);
   }
@@ -91,12 +98,18 @@ export class Operator {
   }
 
   edit(name: string, change: (text: string) => string): void {
-    writeFileSync(this.pathOf(`cluster/operator/${name}`), change(this.read(name)));
+    const path = this.pathOf(`cluster/operator/${name}`);
+    writeFileSync(path, change(existsSync(path) ? this.read(name) : ''));
   }
 
   /** Runs commands in a shell that keeps its variables. Rejects with the output if one fails. */
   type(commands: string): Promise<string> {
-    return this.#run(`. ./variables\n${commands}\nexport -p >variables`);
+    return this.#run(`. ./variables\n${commands}\nexport -p >variables`, this.#place);
+  }
+
+  /** Like {@link type}, but from the network of the machines, where the application runs. */
+  typeOnSite(commands: string): Promise<string> {
+    return this.#run(`. ./variables\n${commands}`);
   }
 
   /**
@@ -165,7 +178,9 @@ export class Operator {
   /** Waits until `kvorum status` shows exactly these voters, and no difference from the folder. */
   async expectVoters(...names: readonly string[]): Promise<void> {
     const rows = async (): Promise<string> =>
-      (await this.type('kvorum status')).replace(/.*\n/, '').replaceAll(/ +(?:leader|follower) .* ok$/gm, '');
+      (await this.typeOnSite('kvorum status'))
+        .replace(/.*\n/, '')
+        .replaceAll(/ +(?:leader|follower) .* ok$/gm, '');
     await expect.poll(async () => (await rows()).split('\n').sort(), PATIENTLY).toEqual(names);
   }
 
@@ -175,13 +190,13 @@ export class Operator {
     return (await Promise.all(all)).join('');
   }
 
-  #start(commands: string): Program {
-    const [program, ...args] = this.#site.login;
+  #start(commands: string, place: Place = 'site'): Program {
+    const [program, ...args] = this.#site.login(place);
     return new Program(program, [...args, 'bash', '--norc', '-ec', `exec 2>&1 </dev/null\n${commands}`]);
   }
 
-  async #run(commands: string): Promise<string> {
-    const { code, out } = await this.#start(commands).ended;
+  async #run(commands: string, place?: Place): Promise<string> {
+    const { code, out } = await this.#start(commands, place).ended;
     this.transcript += out;
     if (code !== 0) throw new Error(`${commands} exited with code ${code}:\n${out}`);
     return out.trim();

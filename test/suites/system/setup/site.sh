@@ -36,6 +36,17 @@ ip link set lo up
 ip link add eth0 address 02:00:0a:00:00:64 up type bridge
 ip address add 10.0.0.100/24 dev eth0
 
+# The office reaches only the jump host. Its other packets go to a router that does not exist.
+ip netns add office
+ip link add office up master eth0 type veth peer name eth0 netns office
+ip -n office -batch - <<END
+link set eth0 up
+address add 10.0.0.101/32 dev eth0
+route add 10.0.0.50 dev eth0
+neighbour add 10.0.0.254 lladdr 02:00:0a:00:00:fe dev eth0
+route add default via 10.0.0.254 dev eth0 onlink
+END
+
 useradd --no-log-init --home-dir "$directory/home" --shell /bin/bash site-operator
 mkdir -p home/.ssh
 ssh-keygen -q -t ed25519 -N '' -f home/.ssh/id_ed25519

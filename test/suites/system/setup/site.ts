@@ -20,6 +20,10 @@ const ROOT_ENVIRONMENT = { PATH: `/usr/local/sbin:/usr/local/bin:${SYSTEM_PATH}`
 /** The user that `site.sh` creates. */
 const OPERATOR = 'site-operator';
 
+/** The only address that the office reaches. */
+export const JUMP_HOST = '10.0.0.50';
+export type Place = 'site' | 'office';
+
 export function canRunContainers(): boolean {
   if (!TOOLS.every(hasTool)) return false;
   const probe = 'ip link add type veth && test -w "$(findmnt -fn -t cgroup2 -o TARGET)"';
@@ -54,10 +58,20 @@ export class Site {
    * The command that runs its arguments as the operator, in `home`. It clears the environment; leading
    * arguments of the form `NAME=value` set variables.
    */
-  get login(): [string, ...string[]] {
+  login(place: Place): [string, ...string[]] {
     const user = ['setpriv', `--reuid=${OPERATOR}`, `--regid=${OPERATOR}`, '--clear-groups'];
     const variables = [`HOME=${this.home}`, `USER=${OPERATOR}`, `PATH=${SYSTEM_PATH}`];
-    return ['nsenter', ...this.#namespaces, ...user, 'env', '-i', `--chdir=${this.home}`, ...variables];
+    const network = place === 'office' ? ['nsenter', '--net=/run/netns/office'] : [];
+    return [
+      'nsenter',
+      ...this.#namespaces,
+      ...network,
+      ...user,
+      'env',
+      '-i',
+      `--chdir=${this.home}`,
+      ...variables,
+    ];
   }
 
   /** Boots a new machine, and resolves when the operator can log in with ssh. */

@@ -1,0 +1,116 @@
+/** Keeps an outdated copy of the folder from undoing a colleague's changes. See `init/revision.ts`. */
+import { CommandError } from '../../common/command-error.ts';
+import { directivesIn, valueIn } from '../init/directives.ts';
+import type { Folder } from '../init/folder.ts';
+import type { NodeFiles } from '../init/generate.ts';
+import { BASE_FILES, groupOf } from '../init/layout.ts';
+import {
+  basesIn,
+  compareCopy,
+  hashesIn,
+  hashOf,
+  latestOf,
+  parseRevision,
+  type Revision,
+  setBases,
+  type StoredRevision,
+} from '../init/revision.ts';
+import { INSTALLED_FILES } from '../init/templates.ts';
+import { writeRevision } from './remote.ts';
+import type { Source } from './source.ts';
+import { certificatesOf, secretsOf, type Stage } from './stages.ts';
+import type { SurveyedNode } from './survey.ts';
+
+/** Returns the revision that the run installs. */
+export function checkRevision(
+  { folder, plan }: Source,
+  nodes: readonly SurveyedNode[],
+  overwrites: boolean,
+): Revision {
+  const latest = latestOf(
+    nodes.map(({ installed }) => installed.revision),
+    plan.id,
+  );
+  const { outdated, next } = compareCopy(latest, hashesIn(folder, plan), basesIn(folder));
+  if (outdated.length === 0 || overwrites) return next;
+  const bases = new Set(outdated.map((name) => BASE_FILES[groupOf(name)]));
+  throw new CommandError(
+    `this copy of the folder is outdated: another has changed ${outdated.join(', ')}. Take those changes and ${[...bases].join(' and ')} from that copy, or pass --overwrite to undo them`,
+  );
+}
+
+/** Stores the revision on the machines, and then in the folder. Returns what the other copies now need. */
+export async function recordRevision(
+  { folder, plan }: Source,
+  nodes: readonly SurveyedNode[],
+  stages: readonly Stage[],
+  revision: Revision,
+): Promise<string[]> {
+  for (const node of nodes) {
+    const versions = [node.installed.files, ...stages.map(({ filesOf }) => filesOf(node) ?? node.files)];
+    const expected = [
+      ...new Set(versions.flatMap((files) => INSTALLED_FILES.map((name) => hashOf(files[name] ?? '')))),
+    ];
+    const stored = parseRevision(node.installed.revision, plan.id);
+    if (stored?.number === revision.number && expected.every((each) => stored.expected.includes(each)))
+      continue;
+    await writeRevision(
+      node.ssh,
+      JSON.stringify({ ...revision, planId: plan.id, expected } satisfies StoredRevision),
+    );
+  }
+  const groups = setBases(folder, revision);
+  await folder.write();
+  return groups.map((group) => `the ${group}, with ${BASE_FILES[group]}`);
+}
+
+/** No revision covers what `install.sh` alone, or a release before 0.9.0, has installed. */
+export function rejectUnrecordedChanges(
+  folder: Pick<Folder, 'hasGenerated'>,
+  planId: string,
+  node: SurveyedNode,
+): void {
+  const { name, files, installed } = node;
+  const expected = parseRevision(installed.revision, planId)?.expected ?? [];
+  const foreign = Object.entries(installed.files).flatMap(([file, text = '']) =>
+    expected.includes(hashOf(text)) ||
+    folder.hasGenerated(`${name}/${file}`, text) ||
+    !wouldUndo(file, installed.files, files)
+      ? []
+      : file,
+  );
+  if (foreign.length > 0)
+    throw new CommandError(
+      `${name} got its ${foreign.join(', ')} from another copy of this folder, so this one may be outdated; use that copy, or pass --overwrite`,
+    );
+}
+
+function wouldUndo(file: string, installed: NodeFiles, desired: NodeFiles): boolean {
+  const lacksSome = (partsOf: (files: NodeFiles) => string[]): boolean =>
+    partsOf(installed).some((part) => !partsOf(desired).includes(part));
+  const issuedAt = (files: NodeFiles): number => Date.parse(certificatesOf(files, file)[0]?.validFrom ?? '');
+  switch (file) {
+    case 'node.key':
+    case 'kvorum.service':
+      return false;
+    case 'node.crt':
+      return issuedAt(installed) > issuedAt(desired);
+    case 'ca.crt':
+      return lacksSome((files) => certificatesOf(files, file).map(String));
+    case 'node.conf':
+      return lacksSome((files) => valueIn(files[file], 'peers')?.split(',') ?? []);
+    case 'cluster-secret':
+      // An interrupted rotation leaves two secrets.
+      return !secretsOf(installed).some((secret) => secretsOf(desired).includes(secret));
+    case 'kvorum.conf':
+    case 'kvorum.env':
+      return lacksSome((files) => [
+        directivesIn(files[file])
+          .map((line) => line.trim())
+          .sort()
+          .join('\n'),
+      ]);
+    default:
+      return lacksSome((files) => [files[file]?.trim() ?? '']);
+  }
+}
