@@ -64,10 +64,17 @@ export async function apply(flags: ApplyFlags): Promise<void> {
     const run = await prepare(flags, logIn)
       .catch(throwCommandError)
       .catch(withAdvice('No node was changed.'));
-    if (!flags.dryRun)
+    if (flags.dryRun) return;
+    const { source, nodes, transition, revision, preflight } = run;
+    const toShare = await recordRevision(source, nodes, transition.stages, revision).catch(throwCommandError);
+    try {
       await act(run)
         .catch(throwCommandError)
         .catch(withAdvice(wayBack(run)));
+    } finally {
+      if (toShare.length > 0 && !preflight.bootstraps)
+        say(`Other copies of the folder now need ${toShare.join(', and ')}.`);
+    }
   } finally {
     await Promise.all(connections.map((connection) => connection.close()));
   }
@@ -120,7 +127,6 @@ function showPlan({ steps, questions }: ChangePlan, { view, differences, statuse
 
 async function act(run: PlannedRun): Promise<void> {
   const { flags, source, nodes, transition, cluster, facts, consent, timeoutMs, until } = run;
-  const toShare = await recordRevision(source, nodes, transition.stages, run.revision);
   const members = new Members(cluster, facts, consent);
   const rollout = new Rollout({
     nodes,
@@ -161,10 +167,6 @@ async function act(run: PlannedRun): Promise<void> {
         `The addresses have changed: give your load balancer the new ${source.folder.pathOf(HAPROXY_FILE)}.`,
       ],
       [isSharded(facts.statuses), 'The nodes of the other shards were not changed or restarted.'],
-      [
-        toShare.length > 0 && !run.preflight.bootstraps,
-        `Other copies of the folder now need ${toShare.join(', and ')}.`,
-      ],
     ),
   });
 }
@@ -189,7 +191,7 @@ function wayBack({ facts, flags }: PlannedRun): string {
     'The remaining steps were not made. To continue, correct the cause and run the command again.';
   if (oldest === undefined) return again;
   const dir = flags.dir === DEFAULT_FOLDER ? '' : ` --dir ${shellWord(flags.dir)}`;
-  return `${again} To go back, undo your edits and run kvorum apply${dir}${flags.release === undefined ? '' : ` --release ${oldest}`}.`;
+  return `${again} To go back, undo your edits, keep operator/revision, and run kvorum apply${dir}${flags.release === undefined ? '' : ` --release ${oldest}`}.`;
 }
 
 function withAdvice(advice: string): (error: unknown) => never {

@@ -93,7 +93,9 @@ test.each([
   ['memory 400gb', 'memory 400gb', []],
   ['port 6380', 'port 7000', ['clients']],
   ['sentinel-port 26379', '', ['clients']],
-  ['', 'sentinel-port 26379', []],
+  ['port 6380', 'port 6380\ntls-port 6390', ['clients']],
+  ['sentinel-port 26379', 'sentinel-port 26379\nsentinel-name shop', ['clients']],
+  ['', 'sentinel-port 26379\nsentinel-name shop', []],
 ])('with data of unknown size, going from %j to %j asks about %j', (before, after, topics) => {
   expect(topicsOf(factsOf({ before, after }))).toEqual(topics);
 });

@@ -41,16 +41,17 @@ export interface ChangePlan {
   readonly earlyChanges: Differences;
 }
 
-/** A client that has the old value of one of these cannot connect any more. */
-const CLIENT_SETTINGS = [
-  'port',
-  'tls-port',
-  'tls-allow-plain',
-  'tls-cert-users',
-  'sentinel-port',
-  'sentinel-name',
-  'cluster-enabled',
-];
+/** The settings that decide how clients connect, each with the one without which it has no such clients. */
+const CLIENT_SETTINGS = {
+  port: 'port',
+  'tls-port': 'port',
+  'cluster-enabled': 'port',
+  'tls-allow-plain': 'tls-allow-plain',
+  'tls-cert-users': 'tls-cert-users',
+  'sentinel-port': 'sentinel-port',
+  'sentinel-name': 'sentinel-port',
+  'sentinel-password': 'sentinel-port',
+};
 
 /** Throws a {@link CommandError} if no consent could make the change safe. */
 export function planChanges(facts: Facts): ChangePlan {
@@ -225,9 +226,11 @@ function overcommitOn({ name, files, installed }: SurveyedNode): string[] {
 }
 
 function lockoutsOf(nodes: readonly SurveyedNode[]): string[] {
-  const settings = CLIENT_SETTINGS.filter((name) =>
-    changes(nodes, (files) => valueIn(files['kvorum.conf'], name) ?? valueIn(files['node.conf'], name)),
+  const valueOf = (files: NodeFiles, name: string): string | null =>
+    valueIn(files['kvorum.conf'], name) ?? valueIn(files['node.conf'], name) ?? files[name]?.trim() ?? null;
+  return Object.entries(CLIENT_SETTINGS).flatMap(([name, required]) =>
+    changes(nodes, (files) => valueOf(files, required) && (valueOf(files, name) ?? ''))
+      ? `${name} changes, which locks out the clients that rely on its old value`
+      : [],
   );
-  if (changes(nodes, (files) => files['sentinel-password']?.trim())) settings.push('sentinel-password');
-  return settings.map((name) => `${name} changes, which locks out the clients that rely on its old value`);
 }

@@ -5,9 +5,7 @@ import type { Folder } from '../init/folder.ts';
 import type { NodeFiles } from '../init/generate.ts';
 import { BASE_FILES, groupOf } from '../init/layout.ts';
 import {
-  basesIn,
   compareCopy,
-  hashesIn,
   hashOf,
   latestOf,
   parseRevision,
@@ -23,7 +21,7 @@ import type { SurveyedNode } from './survey.ts';
 
 /** Returns the revision that the run installs. */
 export function checkRevision(
-  { folder, plan }: Source,
+  { plan, hashes, bases }: Source,
   nodes: readonly SurveyedNode[],
   overwrites: boolean,
 ): Revision {
@@ -31,11 +29,11 @@ export function checkRevision(
     nodes.map(({ installed }) => installed.revision),
     plan.id,
   );
-  const { outdated, next } = compareCopy(latest, hashesIn(folder, plan), basesIn(folder));
+  const { outdated, next } = compareCopy(latest, hashes, bases);
   if (outdated.length === 0 || overwrites) return next;
-  const bases = new Set(outdated.map((name) => BASE_FILES[groupOf(name)]));
+  const baseFiles = new Set(outdated.map((name) => BASE_FILES[groupOf(name)]));
   throw new CommandError(
-    `this copy of the folder is outdated: another has changed ${outdated.join(', ')}. Take those changes and ${[...bases].join(' and ')} from that copy, or pass --overwrite to undo them`,
+    `this copy of the folder is outdated: another has changed ${outdated.join(', ')}. Take those changes and ${[...baseFiles].join(' and ')} from that copy, or pass --overwrite to undo them, as after a git revert`,
   );
 }
 

@@ -14,6 +14,7 @@ import { derivedFiles, editNotes, generateAll, type NodeFiles } from '../init/ge
 import { hasPassword, SETTINGS_FILE, unknownFiles, USERS_FILE } from '../init/layout.ts';
 import { shellLineIn } from '../target/environment-file.ts';
 import { type Machine, type Plan, readBackupLocation } from '../init/plan.ts';
+import { type Bases, basesIn, type Hashes, hashesIn } from '../init/revision.ts';
 import { openPlan } from '../init/take-over.ts';
 import { dataDirIn, urlOf } from '../init/templates.ts';
 import { note } from '../visible.ts';
@@ -28,6 +29,9 @@ export interface Source {
   readonly folder: Folder;
   readonly plan: Plan;
   readonly nodes: readonly DesiredNode[];
+  /** Read together with the nodes' files, because the folder may change while the run waits for a lock. */
+  readonly hashes: Hashes;
+  readonly bases: Bases;
   readonly declared: Omit<DeclarationsRequest, 'resolve'>;
 }
 
@@ -83,7 +87,14 @@ export async function readSource({ dir, overwrite, dryRun }: ApplyFlags): Promis
   void new Declarations(shared, password, catalogue);
   const settings = Array.from(shared.settings, ([name, { value }]) => ({ name, value }));
   const users = Array.from(shared.users, ([name, { rules }]) => ({ name, rules }));
-  return { folder, plan, nodes, declared: { settings, users, password } };
+  return {
+    folder,
+    plan,
+    nodes,
+    hashes: hashesIn(folder, plan),
+    bases: basesIn(folder),
+    declared: { settings, users, password },
+  };
 }
 
 function reportUnknownFiles(folder: Folder, plan: Plan): void {

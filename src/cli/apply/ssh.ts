@@ -17,12 +17,13 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { shellWord } from '../init/templates.ts';
-import { visible } from '../visible.ts';
+import { note, visible } from '../visible.ts';
 
 const HEARTBEAT_MS = 10_000;
 const SILENCE_SECONDS_MAX = 60;
 /** Covers the last step of an interrupted run, and the time until its silence is noticed. */
 const LOCK_WAIT_SECONDS = 120;
+const HINT_AFTER_MS = 3000;
 const EXIT_MS_MAX = 2000;
 const MESSAGE_CHARS_MAX = 2000;
 /** These also limit how long ssh waits for a login to be approved. */
@@ -79,18 +80,7 @@ export class SshConnection {
       this.#directory = mkdtempSync(join(SOCKET_PARENT.test(tmpdir()) ? tmpdir() : '/tmp', 'kvorum-'));
       this.#controlOptions = ['-o', `ControlPath=${this.#directory}/ssh`, '-o', 'ControlPersist=no'];
     }
-    // This timeout would include the prompts of a jump host.
-    const timeout = /^(?:proxyjump |proxycommand |connecttimeout \d)/m.test(configuration)
-      ? []
-      : ['-o', 'ConnectTimeout=10'];
-    const options = [
-      '-T',
-      '-o',
-      'ControlMaster=auto',
-      ...this.#controlOptions,
-      ...KEEPALIVE_OPTIONS,
-      ...timeout,
-    ];
+    const options = [...loginOptions(configuration), '-o', 'ControlMaster=auto', ...this.#controlOptions];
     const command = ['sh', '-c', AS_ROOT, 'sh', 'sh', '-c', SESSION].map(shellWord).join(' ');
     this.#ssh = spawn('ssh', [...options, '--', host, command]);
     this.#closed = once(this.#ssh, 'close').catch(() => {});
@@ -108,7 +98,12 @@ export class SshConnection {
   /** Logs in, and takes the lock. ssh may ask questions, so open one connection at a time. */
   static async open(host: string): Promise<SshConnection> {
     const connection = new SshConnection(host, await configurationOf(host));
-    await connection.#awaitGreeting();
+    // ssh asks for that only if its standard error is a terminal.
+    const hint = setTimeout(() => {
+      if (process.stderr.isTTY && connection.#messages === '')
+        note(`Logging in to ${host}; touch your security key if it blinks.`);
+    }, HINT_AFTER_MS);
+    await connection.#awaitGreeting().finally(() => clearTimeout(hint));
     return connection;
   }
 
@@ -204,6 +199,16 @@ export function loginError(host: string, exitCode: number | null, messages: stri
     : new CommandError(
         `ssh can't log in to ${host}; make "ssh ${host}" work, with the user and the key in ~/.ssh/config`,
       );
+}
+
+function loginOptions(configuration: string): string[] {
+  const options = ['-T', ...KEEPALIVE_OPTIONS];
+  // This timeout would include the prompts of a jump host.
+  if (!/^(?:proxyjump |proxycommand |connecttimeout \d)/m.test(configuration))
+    options.push('-o', 'ConnectTimeout=10');
+  if (/^remotecommand /m.test(configuration)) options.push('-o', 'RemoteCommand=none');
+  if (/^loglevel (?:silent|quiet|fatal)/im.test(configuration)) options.push('-o', 'LogLevel=ERROR');
+  return options;
 }
 
 async function configurationOf(host: string): Promise<string> {

@@ -9,6 +9,10 @@ export const SETTINGS_FILE = 'operator/kvorum.conf';
 export const USERS_FILE = 'operator/users.acl';
 export const HAPROXY_FILE = 'operator/haproxy.cfg';
 export const ENVIRONMENT_FILE = 'operator/env';
+export const OPTIONAL_SECRETS: readonly string[] = [
+  USERS_FILE,
+  ...OPTIONAL_FILES.map((name) => `operator/${name}`),
+];
 
 export type Group = 'settings' | 'secrets';
 
@@ -46,8 +50,8 @@ export function sourceFiles({ nodes }: Plan): string[] {
   return [
     PLAN_FILE,
     SETTINGS_FILE,
-    USERS_FILE,
-    ...['ca.crt', 'ca.key', ...SECRET_FILES, ...OPTIONAL_FILES].map((name) => `operator/${name}`),
+    ...OPTIONAL_SECRETS,
+    ...['ca.crt', 'ca.key', ...SECRET_FILES].map((name) => `operator/${name}`),
     ...nodes.flatMap(({ name }) => [`operator/${name}.conf`, `${name}/node.key`, `${name}/node.crt`]),
   ];
 }

@@ -10,7 +10,7 @@
 import { hash } from 'node:crypto';
 import { CommandError } from '../../common/command-error.ts';
 import type { Folder } from './folder.ts';
-import { BASE_FILES, type Group, groupOf, PLAN_FILE, sourceFiles } from './layout.ts';
+import { BASE_FILES, type Group, groupOf, OPTIONAL_SECRETS, PLAN_FILE, sourceFiles } from './layout.ts';
 import type { Plan } from './plan.ts';
 
 /** The hash of each source file that exists. */
@@ -112,5 +112,8 @@ export function setBases(folder: Folder, revision: Revision): Group[] {
   const [before, after] = [basesIn(folder), basesOf(revision)];
   const groups = (['settings', 'secrets'] as const).filter((group) => before[group] !== after[group]);
   for (const group of groups) folder.set(BASE_FILES[group], `${after[group]}\n`);
+  // Unpacking the secrets in another copy would not delete a file there, but does empty it.
+  for (const name of groups.includes('secrets') ? OPTIONAL_SECRETS : [])
+    if (name in revision.changedIn && folder.find(name) === null) folder.set(name, '');
   return groups;
 }

@@ -212,7 +212,7 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
   test('changes the CA together with an address, over a connection that ssh shares', async () => {
     await operator.type(`kvorum cluster transfer n1
       cat other/operator/ca.crt >>cluster/operator/ca.crt; cp other/operator/ca.key cluster/operator
-      printf '%s\\n' 'ControlMaster auto' 'ControlPath ~/%h.socket' 'ControlPersist 10m' >>.ssh/config`);
+      printf '%s\\n' 'ControlMaster auto' 'ControlPath ~/%h.socket' 'ControlPersist 10m' 'LogLevel QUIET' >>.ssh/config`);
     await operator.updateClients();
     await operator.at('10.0.0.3').moveTo('10.0.0.33');
     operator.edit('cluster.json', (text) => text.replace('10.0.0.3', '10.0.0.33'));

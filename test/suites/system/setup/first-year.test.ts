@@ -84,12 +84,14 @@ describe.runIf(canOperate())('an operator who follows the manual', STEP, () => {
     const before = await operator.invocations();
     await operator.follow('changes', 'Add or remove a user', 3, (text) => text + USER);
     expect(await operator.redis('AUTH shop s3cret')).toBe('OK');
-    operator.edit('users.acl', (text) => text.replace(USER, ''));
+    await handOver();
+    await operator.type('rm cluster/operator/users.acl');
     await expect(operator.typeOnSite('kvorum status --check')).rejects.toThrow(
       'the files of n1, n2, n3 differ',
     );
     expect(await operator.type('kvorum apply')).toContain('Kept until you pass --prune: the user shop');
     expect(await operator.typeOnSite('kvorum status')).toContain('the user shop is only in the cluster');
+    await handOver();
     expect(await operator.type('echo y | script -qec "kvorum apply" /dev/null')).toMatch(
       /locks out.*\[y\/N\].*Done: delete the user shop/s,
     );

@@ -13,7 +13,6 @@ import {
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { readSource } from '../../../../src/cli/apply/source.ts';
-import { basesIn, hashesIn } from '../../../../src/cli/init/revision.ts';
 import { hasTool } from '../../../support/tools.ts';
 import { kvorum, run, startKvorum } from '../../../support/processes.ts';
 import { emptyCluster, folder } from '../../../support/resources.ts';
@@ -151,9 +150,9 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
       for (const [name, line] of Object.entries(optional))
         writeFileSync(join(dir, 'operator', name), `${line}\n`);
       const result = async () => {
-        const { folder: files, plan, nodes, declared } = await readSource({ dir, timeout: '' });
+        const { folder: files, ...source } = await readSource({ dir, timeout: '' });
         const password = await run('sh', ['-c', '. operator/env; printenv REDISCLI_AUTH'], { cwd: dir });
-        return [nodes, declared, password, files.edited, hashesIn(files, plan), basesIn(files)];
+        return [source, password, files.edited];
       };
       const clean = await result();
       for (const [name, text] of Object.entries(filesIn(dir)))
