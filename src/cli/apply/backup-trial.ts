@@ -1,18 +1,16 @@
 /**
- * Tries a new backup location with the probe of `kvorum doctor`: a bucket from each machine before any
- * change, and every location from the restarted node, which has the restrictions of its unit.
+ * Tries new settings for backups: a bucket from each machine before any change, with the probe of `kvorum
+ * doctor`, and every location with the first round of the restarted node.
  */
 import { isUrl } from '../../backup/location.ts';
 import { CommandError } from '../../common/command-error.ts';
 import type { Finding } from '../../server/health/finding.ts';
-import { DOCTOR_PATH } from '../../server/http/doctor-route.ts';
-import { ask, type ClusterTarget } from '../cluster.ts';
 import { valueIn } from '../init/directives.ts';
 import type { NodeFiles } from '../init/generate.ts';
 import { shellWord } from '../init/templates.ts';
 import { variablesOf } from '../target/environment-file.ts';
 import { openAlarms } from './health.ts';
-import type { Statuses } from './live-cluster.ts';
+import { statusAt, type Statuses, waitUntilClear } from './live-cluster.ts';
 import type { SurveyedNode } from './survey.ts';
 
 /** The input has the variables. Prints nothing if a drop-in file gives the node others. */
@@ -49,19 +47,20 @@ export async function tryBucket({ name, ssh, files }: SurveyedNode, release: str
   );
   const program = release === null ? 'kvorum' : `/opt/kvorum-releases/${release}/bin/kvorum`;
   const output = await ssh.run(PROBE, [program], input);
-  if (output.length > 0) rejectFailure(name, JSON.parse(output.toString()));
+  if (output.length === 0) return;
+  const { findings } = JSON.parse(output.toString()) as { readonly findings: readonly Finding[] };
+  const failure = findings.find(({ topic, level }) => topic === 'backups' && level === 'error');
+  if (failure !== undefined) throw new CommandError(`${name}: ${failure.message}; ${failure.remedy}`);
 }
 
-export async function tryFromNode({ name, url }: SurveyedNode, target: ClusterTarget): Promise<void> {
-  rejectFailure(name, await ask(target, 'GET', DOCTOR_PATH, undefined, [url]));
+/** Waits until the node has used the location, so that its alarms show the result. */
+export async function awaitFirstRound({ url }: SurveyedNode, timeoutMs: number): Promise<void> {
+  await waitUntilClear(async () => {
+    const backup = (await statusAt(url))?.backup;
+    return backup?.writer === null && backup.problem === null ? 'the first use of the backup location' : null;
+  }, timeoutMs);
 }
 
 function locationIn(files: NodeFiles): string | null {
   return valueIn(files['kvorum.conf'], 'backup-to');
-}
-
-function rejectFailure(name: string, report: unknown): void {
-  const { findings } = report as { readonly findings: readonly Finding[] };
-  const failure = findings.find(({ topic, level }) => topic === 'backups' && level === 'error');
-  if (failure !== undefined) throw new CommandError(`${name}: ${failure.message}; ${failure.remedy}`);
 }

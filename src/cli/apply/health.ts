@@ -19,7 +19,10 @@ const NEVER_STOPPING: ReadonlySet<string> = new Set([
   'upgrade-to-finalize',
   // The operator has asked for it.
   'plain-allowed',
-  // About the machine or the past.
+  // About the machine, another shard or the past.
+  'member-behind',
+  'shard-unreachable',
+  'transaction-open',
   'clock-off',
   'time-ahead',
   'cpu-short',

@@ -28,7 +28,7 @@ import type { Transition } from './stages.ts';
 import type { SurveyedNode } from './survey.ts';
 
 const POLL_MS = 250;
-const REPORT_EVERY_MS = 10_000;
+export const REPORT_EVERY_MS = 10_000;
 const RESPONSE_MS_MAX = 3000;
 /** Covers an election at the longest heartbeat. */
 export const ELECTION_MS_MAX = 30_000;
@@ -41,13 +41,15 @@ export class LiveCluster {
   /** Whether there was a leader at any time in this run. */
   hasHadLeader = false;
   readonly target: ClusterTarget;
+  /** Whether any connection to this URL has succeeded. */
+  readonly hasRouteTo: (url: string) => boolean;
   readonly #nodes: readonly SurveyedNode[];
   readonly #declared: Source['declared'];
 
   constructor(nodes: readonly SurveyedNode[], { ca, secret }: Transition, declared: Source['declared']) {
     this.#nodes = nodes;
     this.#declared = declared;
-    useRoutes(ca, (host) => {
+    this.hasRouteTo = useRoutes(ca, (host) => {
       const carrier =
         nodes.find((node) => node.host === host) ??
         nodes.find((node) => hostOf(installedUrlOf(node)) === host) ??
@@ -158,7 +160,7 @@ async function memoryUseAt(url: string, secret: string | null): Promise<MemoryUs
 
 export function noRouteError(name: string, reason: string): CommandError {
   return new CommandError(
-    `${name} is serving, but this machine gets no status from it (${reason}); open its HTTP port to this machine, or set AllowTcpForwarding in its sshd. If its certificate has expired, run kvorum init --renew`,
+    `${name} is serving, but this machine gets no status from it (${reason}); unless its process hangs, open its HTTP port to this machine, or set AllowTcpForwarding in its sshd. If its certificate has expired, run kvorum init --renew`,
   );
 }
 

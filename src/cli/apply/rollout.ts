@@ -7,7 +7,7 @@ import { valueIn } from '../init/directives.ts';
 import { digestOf, type NodeFiles } from '../init/generate.ts';
 import { say } from '../visible.ts';
 import type { StatusReply } from '../node-report.ts';
-import { tryFromNode } from './backup-trial.ts';
+import { awaitFirstRound } from './backup-trial.ts';
 import type { Consent } from './consent.ts';
 import { describeAlarm, stoppingAlarms } from './health.ts';
 import { obstacleToStop, RANK, rankOf } from './majority.ts';
@@ -16,6 +16,7 @@ import {
   type LiveCluster,
   noRouteError,
   obstacleAt,
+  REPORT_EVERY_MS,
   statusAt,
   type Statuses,
   waitUntilClear,
@@ -31,7 +32,7 @@ const CA_LOAD_MS = 4000;
 /** The alarms that a restart raises clear within this time, and a serving node responds. */
 const GRACE_MS = 30_000;
 /** Nodes exchange their health reports, from which some alarms follow, within this time. */
-const REPORT_MS = 1500;
+const HEALTH_REPORT_MS = 1500;
 
 export interface RolloutOptions {
   readonly nodes: readonly SurveyedNode[];
@@ -95,7 +96,7 @@ export class Rollout {
       await install(node.ssh, files, [...check.args, '--no-wait']);
       if (waits) {
         await this.#awaitReady(node, files);
-        if (restarts) await sleep(REPORT_MS);
+        if (restarts) await sleep(HEALTH_REPORT_MS);
         if (!changesOnlyCa) await this.#verify(node);
       } else this.#unverified.add(node);
       changesCa ||= !restarts && changed.some((path) => path.endsWith('/ca.crt'));
@@ -104,13 +105,17 @@ export class Rollout {
   }
 
   async #checkLocks(): Promise<void> {
-    await Promise.all(this.#options.nodes.map(({ ssh }) => ssh.checkLock()));
+    for (const { name, ssh } of this.#options.nodes) {
+      const report = setInterval(() => say(`  waiting: ${name} does not respond to ssh`), REPORT_EVERY_MS);
+      await ssh.checkLock().finally(() => clearInterval(report));
+    }
   }
 
   /** Throws if the change of this node has made the cluster less healthy. */
   async #verify(node: SurveyedNode): Promise<void> {
     const { cluster, checked, before, consent, timeoutMs } = this.#options;
-    if (checked.get(node.name)?.triesBackups) await tryFromNode(node, cluster.target);
+    if (checked.get(node.name)?.triesBackups && before.has(node.name))
+      await awaitFirstRound(node, Math.min(timeoutMs, GRACE_MS));
     const alarms = await waitUntilClear(
       async () =>
         stoppingAlarms(before, await cluster.statuses('desired'), consent.covers('eviction'))
@@ -126,14 +131,15 @@ export class Rollout {
 
   /** Waits until the node serves with these files. */
   async #awaitReady({ name, host, ssh }: SurveyedNode, files: NodeFiles): Promise<void> {
-    const { members, timeoutMs } = this.#options;
+    const { cluster, members, timeoutMs } = this.#options;
     const url = valueIn(files['node.conf'], 'http-url') ?? '';
     const { serialNumber } = new X509Certificate(files['node.crt'] ?? '');
     const unreachable = { since: Infinity, reason: '' };
     const problem = await waitUntilClear(async () => {
       await members.updateAddresses();
       const [obstacle, status] = await Promise.all([obstacleAt(url), statusAt(url)]);
-      const isHidden = status === null && (await readService(ssh)).isServing;
+      // A node that has responded before has a route, so it hangs or is busy.
+      const isHidden = status === null && !cluster.hasRouteTo(url) && (await readService(ssh)).isServing;
       unreachable.since = isHidden ? Math.min(unreachable.since, performance.now()) : Infinity;
       unreachable.reason = obstacle ?? `${url} returns no status`;
       if (status === null)

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { callbackify, promisify } from 'node:util';
 import type { buildConnector } from 'undici';
+import { hostOf } from '../../server/addresses.ts';
 import { useTls } from '../../server/tls/client.ts';
 import { type Connect, connector } from '../../transport/dial.ts';
 import { HandshakeError } from '../../transport/handshake.ts';
@@ -19,8 +20,11 @@ const HEAD_START_MS = 250;
 
 type Route = (options: buildConnector.Options) => Promise<Socket>;
 
-/** Applies to all further requests. `carrierOf`: chooses the machine from which a tunnel leads to a host. */
-export function useRoutes(ca: string, carrierOf: (host: string) => SshConnection): void {
+/**
+ * Applies to all further requests. `carrierOf`: chooses the machine from which a tunnel leads to a host.
+ * Returns a function that tells whether a route to a URL was found.
+ */
+export function useRoutes(ca: string, carrierOf: (host: string) => SshConnection): (url: string) => boolean {
   const secure = useTls({ ca });
   const direct: Route = promisify(connector(CONNECT_MS_MAX) as Connect);
   const tunnelled: Route = async ({ hostname, port }) => {
@@ -61,4 +65,5 @@ export function useRoutes(ca: string, carrierOf: (host: string) => SshConnection
   connectWith((options, done) =>
     connect(options, (error, socket) => (error ? done(error, null) : done(null, socket))),
   );
+  return (url) => chosen.has(`${hostOf(url)} ${new URL(url).port}`);
 }

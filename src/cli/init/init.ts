@@ -50,7 +50,6 @@ async function writeFolders(addresses: readonly string[], flags: InitFlags, sets
     tlsNames: [...before.tlsNames, ...(flags.tlsName ?? [])],
     nodes: withMachines(folder, before.nodes, added),
   });
-  if (folder.find('.gitignore') === null) folder.set('.gitignore', GITIGNORE);
   generateAll(folder, plan, action === 'renew' ? action : 'init');
   await folder.write();
   for (const text of [...folder.notes, ...editNotes(folder)]) note(`kvorum: ${text}`);
@@ -85,11 +84,18 @@ async function earlierPlan(
   addresses: readonly string[],
   flags: InitFlags,
 ): Promise<Plan> {
+  if (action === 'generate' && folder.find('.gitignore') === null) {
+    folder.set('.gitignore', GITIGNORE);
+    folder.notes.push(
+      `${folder.pathOf('.gitignore')} now keeps the secrets out of Git; empty it if you encrypt them`,
+    );
+  }
   if (action !== 'create' && action !== 'rebuild') return openPlan(folder);
   if (existsSync(folder.dir) && readdirSync(folder.dir).length > 0)
     throw new CommandError(
       `${folder.dir} is not empty; use --add or --renew for the cluster in it, edit its operator/cluster.json, or choose another --dir`,
     );
+  folder.set('.gitignore', GITIGNORE);
   return action === 'create' ? newCluster(folder, flags) : rebuild(folder, addresses);
 }
 

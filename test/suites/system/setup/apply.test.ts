@@ -189,16 +189,17 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
   });
 
   test('stops at a new alarm, which does not block its repair', async () => {
-    await operator.type(`cp -r cluster/n? risky; for n in cluster/n?; do
-      openssl x509 -in $n/node.crt -CA cluster/operator/ca.crt -CAkey cluster/operator/ca.key -days 2 -out short.crt
-      mv short.crt $n/node.crt
-    done`);
-    const failure = await operator.type('kvorum apply --timeout 10s').catch(String);
-    expect(failure).toMatch(/new alarm after the change of n\d: certificate-expiring.*To go back/s);
-    expect(failure.match(/: updating/g)).toHaveLength(1);
-    expect(await operator.type('cp -r risky/n? cluster; kvorum apply')).toMatch(
-      /alarms before this run.*Ready/s,
-    );
+    // The location passes the trial, but the cluster's own folder in it belongs to root.
+    for (const host of HOSTS)
+      await operator.at(host).run(`install -d -o kvorum /srv/backups
+        cd /var/backups/kvorum; for each in */; do mkdir -m 700 /srv/backups/$each; done`);
+    const line = 'backup-to /srv/backups\n';
+    operator.edit('kvorum.conf', (text) => text + line);
+    const failure = await operator.type('kvorum apply').catch(String);
+    expect(failure).toMatch(/new alarm after the change of n\d: backup-failing.*To go back/s);
+    expect(failure.match(/: installing/g)).toHaveLength(1);
+    operator.edit('kvorum.conf', (text) => text.replace(line, ''));
+    expect(await operator.type('kvorum apply')).toMatch(/alarms before this run.*Ready/s);
   });
 
   test('makes a second run wait, until the first has been silent for too long', async () => {
@@ -207,6 +208,15 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
       kvorum apply; kill -CONT $!; cat <&3`);
     expect(output).toMatch(/Waiting for another run.*admin started.*Ready.*connection to \S+ was lost/s);
     expect(output).not.toContain('installing');
+  });
+
+  test('does not blame the route for a node that hangs', async () => {
+    const signal = (name: string): string => `ssh 10.0.0.3 sudo systemctl kill -s ${name} kvorum`;
+    const output = await operator.type(`kvorum cluster transfer n1; kvorum apply --timeout 3s >output 2>&1 &
+      exec 3<output; read -r _ <&3; kill -STOP $!; ${signal('STOP')}; kill -CONT $!
+      cat <&3; ${signal('CONT')}`);
+    expect(output).toMatch(/n3 is not ready.*journalctl/);
+    await operator.expectVoters('n1', 'n2', 'n3');
   });
 
   test('changes the CA together with an address, over a connection that ssh shares', async () => {
