@@ -14,6 +14,7 @@ import {
   type StoredRevision,
 } from '../init/revision.ts';
 import { INSTALLED_FILES } from '../init/templates.ts';
+import { say } from '../visible.ts';
 import { writeRevision } from './remote.ts';
 import type { Source } from './source.ts';
 import { certificatesOf, secretsOf, type Stage } from './stages.ts';
@@ -30,10 +31,12 @@ export function checkRevision(
     plan.id,
   );
   const { outdated, next } = compareCopy(latest, hashes, bases);
+  if (outdated.length > 0 && overwrites)
+    say(`This run undoes another copy's changes of ${outdated.join(', ')}.`);
   if (outdated.length === 0 || overwrites) return next;
   const baseFiles = new Set(outdated.map((name) => BASE_FILES[groupOf(name)]));
   throw new CommandError(
-    `this copy of the folder is outdated: another has changed ${outdated.join(', ')}. Take those changes and ${[...baseFiles].join(' and ')} from that copy, or pass --overwrite to undo them, as after a git revert`,
+    `this copy of the folder is outdated: another has changed ${outdated.join(', ')}. Take those changes and ${[...baseFiles].join(' and ')} from that copy, or pass --overwrite to undo them; see docs/operations/changes.md`,
   );
 }
 

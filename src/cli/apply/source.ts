@@ -101,8 +101,8 @@ function reportUnknownFiles(folder: Folder, plan: Plan): void {
   for (const name of unknownFiles(folder, plan)) {
     const text = `${folder.pathOf(name)} would be ignored; docs/operations/setup.md lists the files that count`;
     if (/^operator\/\w.*\.(?:conf|acl)$/i.test(name))
-      throw new CommandError(`${text}, so move its lines to one of them`);
-    note(`kvorum: ${text.replace('would be', 'is')}`);
+      throw new CommandError(`${text}. If its node was removed, delete it`);
+    note(`kvorum: warning: ${text.replace('would be', 'is')}`);
   }
 }
 
@@ -110,7 +110,7 @@ function withSecretUsers(folder: Folder, settings: ConfigFile): ConfigFile {
   const path = folder.pathOf(USERS_FILE);
   if (folder.find('.gitignore')?.trim() !== '*' && settings.lines.some(hasPassword))
     note(
-      `kvorum: ${settings.path} has a password, and Git does not ignore that file; move users with passwords to ${path}`,
+      `kvorum: warning: ${settings.path} has a password, and Git does not ignore that file; move users with passwords to ${path}`,
     );
   const lines = directivesIn(folder.find(USERS_FILE));
   if (lines.length === 0) return settings;

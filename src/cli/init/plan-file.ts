@@ -23,9 +23,10 @@ export function parsePlan(text: string): Plan {
 
 function checkFields(owner: string, object: unknown, fields: Fields): void {
   const values = new Map(typeof object === 'object' ? Object.entries(object ?? {}) : []);
+  const required = Object.keys(fields).filter((name) => !fields[name]?.includes('undefined'));
   for (const name of values.keys())
     if (!Object.hasOwn(fields, name))
-      throw new Error(`the field "${name}" of ${owner} is not known; remove it`);
+      throw new Error(`the field "${name}" of ${owner} is not known; the fields are ${required.join(', ')}`);
   for (const [name, types] of Object.entries(fields))
     if (!types.includes(Array.isArray(values.get(name)) ? 'list' : typeof values.get(name)))
       throw new Error(`${owner} needs the field "${name}", as a ${types[0]}`);

@@ -17,7 +17,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
   'certificate-expiring': 'run kvorum init --renew, and then kvorum apply',
   'file-invalid': SETTINGS,
   'restart-needed': SETTINGS,
-  'file-differs': SETTINGS,
+  'file-differs':
+    'put what you want to keep into operator/kvorum.conf or users.acl, and run kvorum apply; --prune removes the rest, such as an old password',
   'settings-differ': SETTINGS,
   'address-outdated': ADDRESSES,
   'member-silent': `check its machine, the network, and systemctl status kvorum there. To start or replace it, ${ADDRESSES}`,
