@@ -133,8 +133,10 @@ export class SshConnection {
     const [output, result] = [await this.#readPart(), await this.#readPart()];
     this.#isBusy = false;
     const [, errors = '', code] = /^(.*) (\d+)\n$/s.exec(result.toString()) ?? [];
-    if (code !== '0') throw new CommandError(`${this.host}: ${errors.trim() || 'the command has failed'}`);
-    return output;
+    if (code === '0') return output;
+    // A shell whose input has timed out responds before it exits.
+    if (input.length > 0) await this.checkLock();
+    throw new CommandError(`${this.host}: ${errors.trim() || 'the command has failed'}`);
   }
 
   /** Returns a TCP connection from the machine to an address. It ends without data if that is refused. */
