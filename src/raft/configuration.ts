@@ -17,7 +17,7 @@ export function isValidId(id: string): boolean {
  * hex dump.
  */
 export function encodeConfiguration(configuration: Configuration): Uint8Array {
-  const { voters, outgoing, learners, removed } = configuration;
+  const { voters, outgoing, learners, removed, readLeaseMs = 0 } = configuration;
   const member = ({ id, url, incarnation }: Member): Member => ({ id, url, incarnation });
   const learner = (one: Learner): Learner => ({
     ...member(one),
@@ -31,6 +31,7 @@ export function encodeConfiguration(configuration: Configuration): Uint8Array {
       outgoing: outgoing.map(member),
       learners: learners.map(learner),
       removed,
+      ...(readLeaseMs > 0 && { readLeaseMs }),
     }),
   );
 }
@@ -53,11 +54,15 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     if (!Array.isArray(values)) throw new Error(`configuration.${name} is not an array`);
     return values.map((value: unknown) => decode(value, name));
   };
+  const { readLeaseMs = 0 } = fields;
+  if (typeof readLeaseMs !== 'number' || readLeaseMs < 0)
+    throw new Error('configuration.readLeaseMs is not a duration');
   return {
     voters: list('voters', decodeMember),
     outgoing: list('outgoing', decodeMember),
     learners: list('learners', decodeLearner),
     removed: list('removed', decodeId),
+    ...(readLeaseMs > 0 && { readLeaseMs }),
   };
 }
 

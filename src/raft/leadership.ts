@@ -1,6 +1,7 @@
 /** Becoming leader, stepping down, and leadership transfer (thesis 3.10). */
 import { membersOf } from './configuration.ts';
 import { endDeferral } from './deferral.ts';
+import { endOfEarlierLeases } from './read-lease.ts';
 import { failReads } from './reads.ts';
 import { appendOwn, broadcastAppends, broadcastHeartbeats } from './replication.ts';
 import { ROUND_GAP_MS, RoundPacer } from './round-pacer.ts';
@@ -71,7 +72,8 @@ export function becomeLeader(node: Node): void {
     uncommittedBytes: 0,
     heartbeatAt: 0,
     since: node.now,
-    reads: { round: 0, inFlight: [], pacer: new RoundPacer(ROUND_GAP_MS), waiting: [] },
+    reads: { round: 0, inFlight: [], pacer: new RoundPacer(ROUND_GAP_MS), waiting: [], confirmed: null },
+    leaseWaitEnd: endOfEarlierLeases(node),
     deferral: { since: Number.NEGATIVE_INFINITY, timer: 'none', races: { entries: null, rounds: null } },
     transfer: null,
     nextTransferAt: node.now,

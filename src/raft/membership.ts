@@ -338,6 +338,13 @@ function hasCaughtUp(node: Node, role: Leader, id: NodeId): boolean {
   return isResponsive(node, role, id) && (role.progress.get(id)?.match ?? 0) >= role.lastIndexSamples.earlier;
 }
 
+/** Leader only, on every tick. The setting is current only once the entries of earlier terms are applied. */
+export function configureReadLease(node: Node, role: Leader, readLeaseMs: number): void {
+  const { configuration } = node.log;
+  if (readLeaseMs === (configuration.readLeaseMs ?? 0) || node.appliedIndex < role.noopIndex) return;
+  if (rejectIfBusy(node, role) === null) append(node, role, { ...configuration, readLeaseMs });
+}
+
 function append(node: Node, role: Leader, configuration: Configuration): void {
   const entry = appendOwn(node, EntryType.configuration, encodeConfiguration(configuration));
   role.uncommittedBytes += entryBytes(entry);
@@ -353,21 +360,22 @@ function append(node: Node, role: Leader, configuration: Configuration): void {
  * Returns the joint configuration between the current voters and `next`, which requires a majority of both.
  */
 function jointConfiguration(
-  { voters, learners, removed }: Configuration,
+  { voters, learners, ...rest }: Configuration,
   next: readonly Member[],
 ): Configuration {
   return {
+    ...rest,
     voters: next,
     outgoing: voters,
     learners: learners.filter(({ id }) => !has(next, id)),
-    removed,
   };
 }
 
 /** Returns the final configuration that follows a joint one. */
-function finalConfiguration({ voters, outgoing, learners, removed }: Configuration): Configuration {
+function finalConfiguration({ voters, outgoing, learners, removed, ...rest }: Configuration): Configuration {
   const left = outgoing.filter(({ id }) => !has(voters, id)).map(({ id }) => id);
   return {
+    ...rest,
     voters,
     outgoing: [],
     // If the voter that a learner was to replace has left, the learner no longer replaces any voter.

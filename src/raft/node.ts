@@ -14,6 +14,7 @@
  *                                  │                  applying.ts     one entry in each step
  *                                  │                  busy.ts         slow entries, too little CPU
  *                                  │                  reads.ts        ReadIndex rounds
+ *                                  │                  read-lease.ts   reads without a round
  *                                  │                  deferral.ts     sending to a quorum first
  *                                  │                  snapshots.ts    install and compaction
  *                                  │                  membership.ts   changes of voters and learners
@@ -46,7 +47,7 @@ import {
   onVoteRequest,
   startPreVote,
 } from './election.ts';
-import { advanceMembership, onChangeMembership, promoteLearners } from './membership.ts';
+import { advanceMembership, configureReadLease, onChangeMembership, promoteLearners } from './membership.ts';
 import { checkTransfer, continueTransfer, transferIfUnfit, startTransfer, stepDown } from './leadership.ts';
 import { membersOf } from './configuration.ts';
 import {
@@ -58,6 +59,7 @@ import {
 } from './deferral.ts';
 import { entryBytes, Log } from './log.ts';
 import { Random } from './random.ts';
+import { endsLeaseWait } from './read-lease.ts';
 import {
   advanceReads,
   commitConfirmedReads,
@@ -165,6 +167,7 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     random,
     log,
     now,
+    wall: 0,
     term: hardState.term,
     vote: hardState.vote,
     recovering: hardState.recovering,
@@ -252,6 +255,8 @@ function dispatch(node: Node, event: Event): void {
       if (event.diskProgressed === true && node.persist.inFlight !== null)
         node.persist.inFlight.since = node.now;
       onTick(node);
+      if (node.role.name === 'leader' && event.readLeaseMs !== undefined)
+        configureReadLease(node, node.role, event.readLeaseMs);
       compactUnneeded(node);
       break;
     case 'fitness':
@@ -288,7 +293,8 @@ function dispatch(node: Node, event: Event): void {
       onPropose(node, event.id, event.payload, event.freesSpace === true);
       break;
     case 'read':
-      onRead(node, event.id);
+      node.wall = event.wall ?? node.wall;
+      onRead(node, event.id, event.mayUseLease === true);
       break;
     case 'logRead':
       if (event.id === node.applyReading) onLogReadForApply(node, event.entries);
@@ -347,6 +353,7 @@ function dispatch(node: Node, event: Event): void {
 /** Runs after every event: commitment, reads, the next disk write, applying, reporting. */
 function settle(node: Node): void {
   if (node.recovering) checkRecovery(node);
+  if (node.role.name === 'leader' && endsLeaseWait(node, node.role)) advanceCommit(node, node.role);
   if (node.role.name === 'leader') advanceReads(node, node.role);
   if (node.role.name === 'leader') advanceMembership(node, node.role);
   flushPersist(node);

@@ -13,14 +13,18 @@
  */
 import { quorumValue } from './configuration.ts';
 import { broadcastOrDefer, exemptFromDeferral } from './deferral.ts';
+import { leaseStateOf } from './read-lease.ts';
 import { commitTo } from './replication.ts';
 import { type ConfirmedRead, type Leader, type Node, type PendingRead, send } from './state.ts';
 import { asIndex, type Index, type NodeId, type ReadIndexReply, type Rejection } from './types.ts';
 
-export function onRead(node: Node, id: number): void {
+export function onRead(node: Node, id: number, mayUseLease: boolean): void {
   const { role } = node;
   if (role.name === 'leader') {
-    enqueue(node, role, { id, from: null });
+    const lease = mayUseLease ? leaseStateOf(node, node.now, node.wall) : 'none';
+    if (lease === 'none') enqueue(node, role, { id, from: null });
+    else confirm(node, node.commitIndex, [id], Number.POSITIVE_INFINITY);
+    if (lease === 'expiring' && role.reads.inFlight.length === 0) startRound(node, role);
   } else if (node.leader === null || node.forwardedReads.size >= node.limits.waitingReads) {
     node.effects.push({ type: 'readFailed', ids: [id], reason: node.leader === null ? 'notLeader' : 'busy' });
   } else {
@@ -132,17 +136,30 @@ export function advanceReads(node: Node, role: Leader): void {
       if (confirmedRound(node, role) < oldest.round) break;
       finish(node, oldest.index, oldest.reads);
       pacer.confirmed(node.now - oldest.startedAt);
+      reads.confirmed = oldest;
       inFlight.shift();
     }
     if (reads.waiting.length === 0 || node.commitIndex < role.noopIndex) return;
     if (node.now < pacer.nextStart(inFlight.length)) return;
-    pacer.started(node.now);
-    reads.round += 1;
-    inFlight.push({ round: reads.round, startedAt: node.now, index: node.commitIndex, reads: reads.waiting });
-    reads.waiting = [];
-    role.heartbeatAt = node.now + node.options.heartbeatMs;
-    broadcastOrDefer(node, role, 'rounds');
+    startRound(node, role);
   }
+}
+
+function startRound(node: Node, role: Leader): void {
+  const { reads } = role;
+  const { now, wall, commitIndex } = node;
+  reads.pacer.started(now);
+  reads.round += 1;
+  reads.inFlight.push({
+    round: reads.round,
+    startedAt: now,
+    startedAtWall: wall,
+    index: commitIndex,
+    reads: reads.waiting,
+  });
+  reads.waiting = [];
+  role.heartbeatAt = now + node.options.heartbeatMs;
+  broadcastOrDefer(node, role, 'rounds');
 }
 
 function confirmedRound(node: Node, role: Leader): number {

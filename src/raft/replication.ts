@@ -286,6 +286,7 @@ export function onUnreachable(role: Leader, peer: NodeId): void {
  * leader, too, counts only what is on its disk.
  */
 export function advanceCommit(node: Node, role: Leader): void {
+  if (role.leaseWaitEnd !== null) return;
   const index = asIndex(
     quorumValue(node.log.configuration, (id) =>
       id === node.id ? node.durableIndex : (role.progress.get(id)?.match ?? 0),

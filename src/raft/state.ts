@@ -185,6 +185,8 @@ export interface ConfirmedRead {
 interface ReadRound {
   readonly round: number;
   readonly startedAt: number;
+  /** See {@link Node.wall}. */
+  readonly startedAtWall: number;
   /** The commit index at the start. */
   readonly index: Index;
   readonly reads: readonly PendingRead[];
@@ -197,6 +199,8 @@ export interface ReadRounds {
   readonly inFlight: ReadRound[];
   readonly pacer: RoundPacer;
   waiting: PendingRead[];
+  /** The newest round that a quorum has confirmed. */
+  confirmed: ReadRound | null;
 }
 
 /**
@@ -250,6 +254,8 @@ export interface Leader {
   /** When this node became leader. Missing replies are ignored until one election timeout after that. */
   readonly since: number;
   readonly reads: ReadRounds;
+  /** Nothing is committed while this is set; see `read-lease.ts`. */
+  leaseWaitEnd: number | null;
   readonly deferral: Deferral;
   transfer: Transfer | null;
   /** Earliest time at which an unhealthy or lagging leader tries to transfer leadership. */
@@ -297,6 +303,8 @@ export interface Node {
   readonly random: Random;
   readonly log: Log;
   now: number;
+  /** The wall clock at the last read. */
+  wall: number;
   term: Term;
   vote: NodeId | null;
   /** See {@link HardState}. */

@@ -89,6 +89,8 @@ export interface Configuration {
   readonly learners: readonly Learner[];
   /** Ids of former members, oldest first. They are never reused. */
   readonly removed: readonly NodeId[];
+  /** See `read-lease.ts`. Missing or 0: reads need a round. */
+  readonly readLeaseMs?: number;
 }
 
 /** A membership change that an operator requests. */
@@ -309,7 +311,8 @@ interface EventBase {
  *
  * - `tick`: time has passed; expected several times per heartbeat interval. `diskLow`: disk space is running
  *   out, so a leader rejects proposals. `diskProgressed`: the write in flight waits for space, and the work
- *   that frees it has advanced, so the disk is not stuck.
+ *   that frees it has advanced, so the disk is not stuck. `readLeaseMs`: the applied setting, which a leader
+ *   copies into the configuration.
  * - `fitness`: the unhealthy members, which have a disk, memory or clock problem and should not lead while
  *   another member can. May include this node. Valid until the next `fitness` event.
  * - `stallExpected`: how long a member that is short of CPU may be silent; 0 if it has enough. See `busy.ts`.
@@ -323,6 +326,7 @@ interface EventBase {
  * - `propose`: append this batch; results in `proposed` or `rejected` with the same id. `freesSpace`: accept
  *   it even if disk space is running out.
  * - `read`: results in `readReady` with the same id once the state machine may be read, or in `readFailed`.
+ *   `mayUseLease`: it needs no round while the leader has a lease. `wall`: the wall clock, for leases.
  * - `logRead`: the entries requested by `readLog`; empty if they are no longer on disk.
  * - `snapshotStarted`: the driver has begun to write a snapshot.
  * - `snapshotSaved`: the driver wrote a snapshot at an applied index; entries up to `compactTo` may be
@@ -342,7 +346,12 @@ interface EventBase {
  */
 export type Event = EventBase &
   (
-    | { readonly type: 'tick'; readonly diskLow: boolean; readonly diskProgressed?: boolean }
+    | {
+        readonly type: 'tick';
+        readonly diskLow: boolean;
+        readonly diskProgressed?: boolean;
+        readonly readLeaseMs?: number;
+      }
     /** `lagging`: the members that lag in applying entries. */
     | {
         readonly type: 'fitness';
@@ -365,7 +374,7 @@ export type Event = EventBase &
         readonly payload: Uint8Array;
         readonly freesSpace?: boolean;
       }
-    | { readonly type: 'read'; readonly id: number }
+    | { readonly type: 'read'; readonly id: number; readonly mayUseLease?: boolean; readonly wall?: number }
     | { readonly type: 'logRead'; readonly id: number; readonly entries: readonly Entry[] }
     | { readonly type: 'releaseLog' }
     | { readonly type: 'snapshotStarted' }
