@@ -119,6 +119,8 @@ export interface DataCommand extends CommandSpec {
   /** True: goes through the log. False: runs on one node after a ReadIndex round, and changes nothing. */
   readonly write: boolean;
   readonly run: Run;
+  /** For a read on which locks or transfers rely: it never runs under a read lease, which trusts clocks. */
+  readonly needsRound?: true;
   /**
    * For a write whose keys after the first are optional destinations: the handler that runs a call without
    * them as a read, with the same reply. Log entries may still contain such calls, and run them with `run`.

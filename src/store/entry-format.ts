@@ -138,6 +138,8 @@ export const FORMAT_OF = {
   largeScripts: 12,
   /** An entry carries the numbers of subscribers with which PUBLISH replies to its scripts. */
   scriptReceivers: 12,
+  /** The setting `read-lease`, which a leader copies into Raft's configuration. */
+  readLease: 12,
 } as const;
 
 /** Newest format that this release reads. */

@@ -116,13 +116,18 @@ export class Consistency implements ForwardingObserver<Request> {
     const connection = this.#connection;
     const { port } = connection;
     this.#round = 'begun';
-    submitNoop(port.engine, 'read', (isConfirmed) => {
-      if (this.#round === 'begun') this.#round = isConfirmed ? 'confirmed' : 'failed';
-      if (isConfirmed) this.#shown = null;
-      if (isConfirmed || connection.closed || connection.closing || port.monotonic() >= retriesUntil)
-        connection.endPending();
-      else setTimeout(() => this.#awaitRound(retriesUntil), LEADER_CHECK_MS).unref();
-    });
+    submitNoop(
+      port.engine,
+      'read',
+      (isConfirmed) => {
+        if (this.#round === 'begun') this.#round = isConfirmed ? 'confirmed' : 'failed';
+        if (isConfirmed) this.#shown = null;
+        if (isConfirmed || connection.closed || connection.closing || port.monotonic() >= retriesUntil)
+          connection.endPending();
+        else setTimeout(() => this.#awaitRound(retriesUntil), LEADER_CHECK_MS).unref();
+      },
+      'lease',
+    );
   }
 
   // --- Forwarded requests: see `ForwardingObserver` --------------------------------------------------------

@@ -67,6 +67,8 @@ import { StatusView, type ShardSources } from './status-view.ts';
 import { StoreEvents } from './store-events.ts';
 import { Ticker } from './ticker.ts';
 import { assertDataFits } from './too-much-data.ts';
+import { leaseStateOf } from '../../raft/read-lease.ts';
+import { READ_LEASE_SETTING } from '../../store/replicated/settings.ts';
 import { allocating } from '../../memory/garbage.ts';
 
 /** How often a leader looks for expired keys when nothing else writes. */
@@ -123,6 +125,8 @@ export class Driver implements Engine {
   /** How far the last snapshot allows the log to be compacted, if it was taken after the stop. */
   #finalCompactTo: Index | null = null;
   #diskBusy = false;
+  /** The applied setting. Raft's configuration follows it at the next tick. */
+  #readLeaseMs = 0;
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
   /** Functions that cancel the timers. */
   #timers: (() => void)[] = [];
@@ -216,6 +220,7 @@ export class Driver implements Engine {
     this.blocked = new BlockedClients({ store, clock, events: this.events });
     this.activity = new Activity(clock, logger);
     this.events.watchSettings(() => this.activity.configure((name) => Number(store.setting(name))));
+    this.events.watchSettings(() => (this.#readLeaseMs = Number(store.setting(READ_LEASE_SETTING))));
     this.#requests = new Requests({
       store,
       clock,
@@ -248,7 +253,10 @@ export class Driver implements Engine {
           if (this.isStuck) this.#requests.rejected(batch, 'notLeader');
           else this.#step({ type: 'propose', id: batch, payload, freesSpace, now: 0 });
         },
-        read: (batch) => this.#step({ type: 'read', id: batch }),
+        hasReadLease: () =>
+          this.#readLeaseMs > 0 && leaseStateOf(this.#node, clock.monotonic(), clock.wall()) !== 'none',
+        read: (batch, mayUseLease) =>
+          this.#step({ type: 'read', id: batch, mayUseLease, wall: clock.wall(), now: 0 }),
       },
     });
     this.events.watch(this.#requests.auditedChanges);
@@ -363,6 +371,7 @@ export class Driver implements Engine {
       type: 'tick',
       diskLow: this.diskSpace.acceptedWrites !== 'all',
       diskProgressed: this.diskSpace.takeProgress(),
+      readLeaseMs: this.#readLeaseMs,
     });
     this.#startCatchUpRead();
   }
@@ -637,7 +646,7 @@ export class Driver implements Engine {
   }
 
   whenFresh(run: () => void): void {
-    submitNoop(this, 'read', (ok) => ok && run());
+    submitNoop(this, 'read', (ok) => ok && run(), 'lease');
   }
 
   /** Whether this node is the only voter, so that the membership can't have changed without it. */

@@ -165,8 +165,16 @@ export type Request = {
     }
   | { readonly kind: 'watch'; readonly client: Client; readonly keys: readonly string[] }
   /** The reply to a rejected request, which has to wait for the ones before it. */
-  | { readonly kind: 'text'; readonly client: Client; readonly write: (reply: ReplyWriter) => void }
+  | {
+      readonly kind: 'text';
+      readonly client: Client;
+      readonly write: (reply: ReplyWriter) => void;
+      readonly proof?: Proof;
+    }
 );
+
+/** How a leader proves that it still leads. `lease` falls back to a round; use it only for clients' reads. */
+export type Proof = 'round' | 'lease';
 
 export type CommandRequest = Extract<Request, { kind: 'command' }>;
 
@@ -363,6 +371,18 @@ export function estimatedStepsOf(request: Request, databases: Databases): number
   let steps = 0;
   for (const { command, args } of callsOf(request)) steps += estimatedSteps(command, args, keyspace);
   return steps;
+}
+
+/** Whether a broken clock could only make the reply to this read stale, and endanger no data. */
+export function mayUseLease(request: Request): boolean {
+  // The nodes' own requests have no user, also after they were forwarded.
+  if (request.client.identity.userName === undefined)
+    return request.kind === 'text' && request.proof === 'lease';
+  return request.kind === 'command' ? !needsRound(request) : !callsOf(request).some(needsRound);
+}
+
+function needsRound({ command }: Call): boolean {
+  return command.needsRound === true;
 }
 
 /** Whether the request may depend on keys that it does not name. */

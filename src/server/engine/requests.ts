@@ -68,7 +68,7 @@ export class Requests {
       executor,
       budgets: this.#budgets,
       now: () => this.now(),
-      readRound: (done) => this.#reads.awaitRound(done),
+      readRound: (requests, done) => this.#reads.awaitRound(requests, done),
       flush: () => this.flush(),
       scheduleFlush: this.#scheduleFlush,
     };

@@ -1,7 +1,7 @@
 /**
  * Decides when the Raft core gets a tick. A short fixed interval would wake an idle node for nothing. So
  * there is one tick per heartbeat interval, which is enough for most timeouts, and another one exactly when a
- * heartbeat or an election is due.
+ * heartbeat or an election is due, or a new leader may begin to commit.
  */
 import type { Node } from '../../raft/state.ts';
 import type { Clock } from '../clock.ts';
@@ -41,11 +41,15 @@ export class Ticker {
     const { role, electionDeadline, now, options } = this.#node;
     const deadline = role.name === 'leader' ? role.heartbeatAt : electionDeadline;
     if (deadline <= now + options.heartbeatMs) this.tickBy(deadline);
+    if (role.name === 'leader' && role.leaseWaitEnd !== null) this.#tickAt(role.leaseWaitEnd);
   }
 
   /** Requests a tick at `deadline`, or as soon after it as the rate allows. */
   tickBy(deadline: number): void {
-    const at = Math.max(deadline, this.#last + this.#node.options.heartbeatMs / EXTRA_TICKS_MAX);
+    this.#tickAt(Math.max(deadline, this.#last + this.#node.options.heartbeatMs / EXTRA_TICKS_MAX));
+  }
+
+  #tickAt(at: number): void {
     if (at >= this.#next || this.#stopRegular === null) return;
     this.#next = at;
     this.#cancelExtra?.();

@@ -112,7 +112,7 @@ export async function callerOf(
   const node = target();
   if (node === null) throw new HttpError(503, 'CLUSTERDOWN', waiting());
   const { engine } = node;
-  if (fresh && !(await upToDate(engine))) rejectHttpRequest(node, clusterDown(engine.status()));
+  if (fresh && !(await upToDate(engine, 'lease'))) rejectHttpRequest(node, clusterDown(engine.status()));
   const user = await admitted(users, request, reply, tls?.userOf(request.socket));
   return user === null ? null : { ...node, request, reply, users, user, database: databaseOf(request, node) };
 }

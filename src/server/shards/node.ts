@@ -7,6 +7,7 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import { awaitReadRound } from '../engine/read-round.ts';
+import type { Proof } from '../engine/request.ts';
 import { clusterDown, errorCodeOf } from '../errors.ts';
 import type { KnownUsers } from '../routing/forwarded-identity.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
@@ -110,8 +111,8 @@ export async function change(
 /**
  * Runs a ReadIndex round: resolves when this node has applied every write that its shard has acknowledged.
  */
-export async function readIndexRound({ engine }: ShardNode): Promise<void> {
-  if (!(await awaitReadRound(engine))) throw new ShardError(clusterDown());
+export async function readIndexRound({ engine }: ShardNode, proof?: Proof): Promise<void> {
+  if (!(await awaitReadRound(engine, proof))) throw new ShardError(clusterDown());
 }
 
 export function sleep({ clock }: Pick<ShardNode, 'clock'>, ms: number): Promise<void> {

@@ -28,6 +28,7 @@ export function blankRow(): object {
     precondition: undefined,
     blocksIf: undefined,
     addsNothing: undefined,
+    needsRound: undefined,
     audit: undefined,
     legacy: undefined,
     categories: undefined,

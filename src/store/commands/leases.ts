@@ -280,6 +280,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofKey,
     name: 'kvorum.lease|of',
+    needsRound: true,
     flags: ['readonly', 'fast'],
     keyUse: 'RO',
     summary: 'Returns the lease of a key, or nil.',
@@ -289,6 +290,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|info',
+    needsRound: true,
     flags: ['readonly', 'noscript', 'fast'],
     summary: 'Returns the TTL, the remaining time and the owner of a lease, and counts its keys and locks.',
     complexity: 'O(log N) where N is the number of leases',
@@ -297,6 +299,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|keys',
+    needsRound: true,
     databases: 'selected',
     scope: 'unnamedKeys',
     estimate: wholeKeyspace,
@@ -310,6 +313,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.lease|list',
+    needsRound: true,
     estimate: wholeKeyspace,
     arity: -2,
     flags: ['readonly', 'admin', 'noscript'],

@@ -201,6 +201,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.lockinfo',
+    needsRound: true,
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [COUNT <count>]',
@@ -211,6 +212,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.locks',
+    needsRound: true,
     databases: 'selected',
     legacy: { before: FORMAT_OF.lockListPermissions, databases: () => false },
     scope: 'allKeys',
@@ -226,6 +228,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.guard',
+    needsRound: true,
     arity: 3,
     flags: ['readonly', 'fast'],
     usage: '<key> <token>',

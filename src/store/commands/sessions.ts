@@ -54,6 +54,7 @@ export const sessionCommands: readonly DataCommand[] = commandsOf('kvorum', [
   {
     ...shared,
     name: 'kvorum.session|info',
+    needsRound: true,
     scope: 'everyShard',
     usage: '<id>',
     arity: 3,

@@ -7,6 +7,7 @@ import {
   FORMAT_8_STEP_LIMIT_MAX,
   namesOverwrites,
   NOTIFY_SETTING,
+  READ_LEASE_SETTING,
   REQUEST_LIMIT_SETTING,
   settings,
   STEP_LIMIT_SETTING,
@@ -42,6 +43,7 @@ const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
   [CROSS_SLOT_SETTING, FORMAT_OF.shards],
   [STEP_LIMIT_SETTING, FORMAT_OF.scriptStepLimit],
   [REQUEST_LIMIT_SETTING, FORMAT_OF.stepLimit],
+  [READ_LEASE_SETTING, FORMAT_OF.readLease],
   ['busy-reply-threshold', FORMAT_OF.redis8],
   ['lua-time-limit', FORMAT_OF.redis8],
 ]);

@@ -124,6 +124,18 @@ function stepsOrZero(text: string): ReturnType<Setting['parse']> {
     : { problem: `argument must be 0, or between ${min} and ${max} inclusive` };
 }
 
+export const READ_LEASE_SETTING = 'read-lease';
+/** Every new leader waits for this long, which must stay well below the timeouts of clients. */
+const READ_LEASE_MS_MAX = 1000;
+
+function leaseMs(text: string): ReturnType<Setting['parse']> {
+  const [, digits, unit] = /^(\d{1,9})(ms|s|)$/.exec(text.toLowerCase()) ?? [];
+  const ms = Number(digits) * (unit === 's' ? 1000 : 1);
+  return ms <= READ_LEASE_MS_MAX
+    ? { value: String(ms) }
+    : { problem: `argument must be 0, or a time such as 100ms of at most ${READ_LEASE_MS_MAX}ms` };
+}
+
 /** The value of a setting that has not been changed, in a cluster of this version. */
 export function initialValue({ name, initial }: Pick<Setting, 'name' | 'initial'>, format: number): string {
   const isOlder = name === STEP_LIMIT_SETTING && format < FORMAT_OF.stepLimit;
@@ -180,6 +192,12 @@ const SETTINGS: readonly Setting[] = [
     initial: '',
     summary: 'Flags for the keyspace events that are published as messages',
     parse: events,
+  },
+  {
+    name: READ_LEASE_SETTING,
+    initial: '0',
+    summary: `Milliseconds, up to ${READ_LEASE_MS_MAX}, for which a leader serves reads without a round trip, relying on clocks; 0: never`,
+    parse: leaseMs,
   },
   {
     name: REQUEST_LIMIT_SETTING,

@@ -113,6 +113,10 @@ export function changesUsersOrSlots(request: Request): boolean {
 export class ReadBatch extends Batch {
   /** Whether the ReadIndex round has succeeded. */
   confirmed = false;
+  /** Whether the batch was sent under a read lease, which replaces the round. */
+  isLeased = false;
+  /** Whether one of `onRoundEnded` accepts no lease. */
+  needsRound = false;
   /** The time that the log must reach before the reads run; 0 until it is known. */
   until = 0;
   /** Noted as the reads are added, which saves a pass over those that are all fast. */

@@ -8,6 +8,7 @@ import type { Admission } from '../admission.ts';
 import type { Weight } from '../slices/backlog.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import type { Executor } from '../executor.ts';
+import type { Request } from '../request.ts';
 import type { TimeBudget } from '../slices/time-budget.ts';
 
 /** The interface to the driver, which owns the Raft core. */
@@ -34,7 +35,9 @@ export interface Proposer {
   /** The driver responds with `Requests.proposed` or `Requests.rejected`, usually within this call. */
   propose(id: number, payload: Uint8Array, freesSpace: boolean): void;
   /** The driver responds with `Requests.readsReady` or `Requests.readsFailed`. */
-  read(id: number): void;
+  read(id: number, mayUseLease: boolean): void;
+  /** Only a hint: Raft checks the lease again for each read. */
+  hasReadLease?(): boolean;
 }
 
 export interface QueueOptions {
@@ -57,8 +60,8 @@ export interface QueueContext extends QueueOptions {
   readonly budgets: Readonly<Record<Weight, TimeBudget>>;
   /** See `Requests.now`. */
   readonly now: () => number;
-  /** Starts a ReadIndex round. */
-  readonly readRound: (done: (isConfirmed: boolean) => void) => void;
+  /** Starts a ReadIndex round for requests of the `log` lane. */
+  readonly readRound: (requests: readonly Request[], done: (isConfirmed: boolean) => void) => void;
   /** Flushes both queues: immediately, or at the end of this event-loop turn. */
   readonly flush: () => void;
   readonly scheduleFlush: () => void;

@@ -15,7 +15,7 @@ import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
 import { ReadSlices } from '../slices/read-slices.ts';
-import { mayReadAnyKey, type Request, slowCallsOf } from '../request.ts';
+import { mayReadAnyKey, mayUseLease, type Request, slowCallsOf } from '../request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 import { footprintOf, KeyList } from '../../../store/slots/footprint.ts';
 
@@ -54,20 +54,27 @@ export class ReadQueue {
   }
 
   /** Calls back when the next round has ended, even if its reads then have to wait for an entry. */
-  awaitRound(done: (isConfirmed: boolean) => void): void {
-    ((this.#open ??= new ReadBatch()).onRoundEnded ??= []).push(done);
+  awaitRound(requests: readonly Request[], done: (isConfirmed: boolean) => void): void {
+    const batch = (this.#open ??= new ReadBatch());
+    (batch.onRoundEnded ??= []).push(done);
+    batch.needsRound ||= !requests.every(mayUseLease);
     this.#context.scheduleFlush();
   }
 
   /** Starts a ReadIndex round for the open batch, unless it should wait for more reads. */
   flush(): void {
     const batch = this.#open;
-    if (batch === null || this.#shouldWait(batch)) return;
+    if (batch === null) return;
+    batch.isLeased =
+      this.#context.proposer.hasReadLease?.() === true &&
+      !batch.needsRound &&
+      batch.requests.every(mayUseLease);
+    if (!batch.isLeased && this.#shouldWait(batch)) return;
     this.#open = null;
     batch.sentAt = this.#context.clock.monotonic();
-    this.#pacer.started(batch.sentAt);
+    if (!batch.isLeased) this.#pacer.started(batch.sentAt);
     this.#queue.push(batch);
-    this.#context.proposer.read(this.#unconfirmed.add(batch));
+    this.#context.proposer.read(this.#unconfirmed.add(batch), batch.isLeased);
   }
 
   /** A round costs as much as ten reads: see `cohort.ts`. */
@@ -96,6 +103,7 @@ export class ReadQueue {
       if (batch.onRoundEnded !== null) for (const done of batch.onRoundEnded) done(rejection === null);
       if (rejection !== null) continue;
       batch.confirmed = true;
+      if (batch.isLeased) continue;
       activity.durations.readRound.add(now - batch.sentAt);
       this.#pacer.confirmed(now - batch.sentAt);
       this.#cohort.expect(batch.requests.length + (this.#open?.requests.length ?? 0));

@@ -224,7 +224,7 @@ export class WriteBatcher {
     batch.time = now;
     batch.round = 'begun';
     this.#inFlight.push(batch);
-    readRound((isConfirmed) => {
+    readRound(batch.requests, (isConfirmed) => {
       if (isConfirmed) batch.round = 'confirmed';
       else batch.rejection = 'notLeader';
       this.#completeUnlogged();
