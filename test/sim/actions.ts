@@ -4,7 +4,7 @@
  * a subset of the list. Shrinking a failing run relies on this.
  */
 import { asNodeId, type MembershipChange, type Message, type NodeId } from '../../src/raft/types.ts';
-import type { Cluster, SlowEntry } from './cluster.ts';
+import type { Cluster, SlowEntry, StoppedClocks } from './cluster.ts';
 import { loseTail, putBack, wipe } from './corruption.ts';
 import { beginQuiet } from './quiet.ts';
 import type { NetworkConditions } from './network.ts';
@@ -12,7 +12,11 @@ import { describeChange } from './words.ts';
 
 export type Action =
   | { readonly type: 'write'; readonly node: NodeId; readonly bytes: number; readonly slow?: SlowEntry }
-  | { readonly type: 'read'; readonly node: NodeId }
+  | { readonly type: 'read'; readonly node: NodeId; readonly mayUseLease?: boolean }
+  /** Changes the setting. */
+  | { readonly type: 'readLease'; readonly ms: number }
+  /** A pause in which clocks may stand still, and after which a read is the first event. */
+  | { readonly type: 'suspend'; readonly node: NodeId; readonly ms: number; readonly stops: StoppedClocks }
   /** The response to a forwarded request tells the node, `ms` later, what `from` has applied. */
   | { readonly type: 'commitNotice'; readonly node: NodeId; readonly from: NodeId; readonly ms: number }
   | { readonly type: 'transfer'; readonly node: NodeId; readonly to: NodeId | null }
@@ -80,7 +84,13 @@ export function perform(cluster: Cluster, action: Action): void {
       break;
     }
     case 'read':
-      if (isAwake(cluster, action.node)) cluster.read(cluster.host(action.node));
+      if (isAwake(cluster, action.node)) cluster.read(cluster.host(action.node), action.mayUseLease);
+      break;
+    case 'readLease':
+      cluster.readLeaseMs = action.ms;
+      break;
+    case 'suspend':
+      if (isAwake(cluster, action.node)) cluster.suspend(cluster.host(action.node), action.ms, action.stops);
       break;
     case 'commitNotice':
       cluster.sendCommitNotice(cluster.host(action.from), cluster.host(action.node), action.ms);
@@ -173,6 +183,8 @@ function isSilent({ type }: Action): boolean {
     case 'fillDisk':
     case 'quiet':
     case 'commitNotice':
+    case 'readLease':
+    case 'suspend':
       return true;
     case 'change':
     case 'join':
@@ -207,7 +219,11 @@ export function describe(action: Action): string {
     case 'write':
       return `write ${action.node} ${action.bytes} bytes${action.slow ? `, ${action.slow.ms.toFixed(0)} ms` : ''}`;
     case 'read':
-      return `read ${action.node}`;
+      return `read ${action.node}${action.mayUseLease === true ? ', accepting a lease' : ''}`;
+    case 'readLease':
+      return `read-lease ${duration(action.ms)}`;
+    case 'suspend':
+      return `suspend ${action.node} ${duration(action.ms)}, stopped clocks: ${action.stops}`;
     case 'commitNotice':
       return `applied ${action.from} ${action.node} ${duration(action.ms)}`;
     case 'transfer':
@@ -284,6 +300,7 @@ export function nodesOf(action: Action): readonly NodeId[] {
     case 'weather':
     case 'join':
     case 'quiet':
+    case 'readLease':
       return [];
     case 'transfer':
       return action.to === null ? [action.node] : [action.node, action.to];

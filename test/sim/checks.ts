@@ -78,6 +78,7 @@ const REPLIES_MAX = 20_000;
 export class Checks {
   /** Highest committed index. */
   committedIndex = 0;
+  latestLeaderTerm = 0;
   /**
    * The last committed configuration and its index. The initial configuration counts as committed from the
    * start.
@@ -211,6 +212,7 @@ export class Checks {
     const other = this.leaders.get(node.term) ?? id;
     check(other === id, 'ES', () => `${other} and ${id} both lead term ${node.term}`);
     this.leaders.set(node.term, id);
+    this.latestLeaderTerm = Math.max(this.latestLeaderTerm, node.term);
     const durable = this.subject(id).disk.hardState.term;
     check(
       durable === node.term,

@@ -43,6 +43,7 @@ import { Random } from './random.ts';
 import { type Process, Schedule } from './schedule.ts';
 import { Trace, type TraceRecord } from './trace.ts';
 import { newConfiguration, numberedMembers } from '../../src/raft/testing/configurations.ts';
+import { countLeasedRead, FIRST_READ_MS, type LeaseMode } from './read-leases.ts';
 
 export interface ClusterOptions {
   readonly seed: number;
@@ -63,6 +64,7 @@ export interface ClusterOptions {
   /** Whether the transport rejects messages from removed nodes. If not, the core must handle them. */
   readonly refusesRemoved: boolean;
   readonly mutation: Mutation | null;
+  readonly readLease?: LeaseMode | undefined;
   /** Called with every record of the trace. */
   readonly watch: ((record: TraceRecord) => void) | null;
 }
@@ -123,6 +125,8 @@ export interface SlowEntry {
   readonly isExpected: boolean;
 }
 
+export type StoppedClocks = 'none' | 'monotonic' | 'both';
+
 export class Host implements Process {
   readonly id: NodeId;
   disk: Disk;
@@ -154,7 +158,7 @@ export class Host implements Process {
   /** Ids of the pending writes of clients connected to this node. */
   readonly proposals: Set<number> = new Set();
   /** Pending reads of clients connected to this node, each with the log index that it must observe. */
-  readonly reads: Map<number, number> = new Map();
+  readonly reads: Map<number, { readonly required: number; readonly mayBeStale: boolean }> = new Map();
   /**
    * Restarts at 1 with every process, so that a reply to a request of an earlier process could be mistaken
    * for the reply to a new request.
@@ -174,10 +178,12 @@ export class Host implements Process {
   jointIndex: Index = asIndex(0);
   wasLeader = false;
   persistSequence = 0;
-  /** The node's own clock: `clockBase + (now − clockSince) × clockRate`. */
+  /** The node's own clock: `clockBase + (now − clockSince) × clockRate`, from `clockSince` on. */
   clockBase = 0;
   clockSince = 0;
   clockRate = 1;
+  /** How far the wall clock is ahead of that clock. */
+  wallOffsetMs = 0;
   diskSpeed: DiskSpeed;
   /** The set of unhealthy nodes that was last reported to this node. */
   unhealthy: ReadonlySet<NodeId> | null = null;
@@ -245,6 +251,8 @@ export class Cluster {
    * during the period.
    */
   disturbances = 0;
+  /** The setting, which each node gets with its ticks. */
+  readLeaseMs = 0;
 
   constructor(options: ClusterOptions) {
     this.options = options;
@@ -429,6 +437,17 @@ export class Cluster {
     host.pausedUntil = Math.max(host.pausedUntil, this.now + ms);
   }
 
+  /** See the action `suspend`. */
+  suspend(host: Host, ms: number, stops: StoppedClocks): void {
+    this.pause(host, ms);
+    const { pausedUntil } = host;
+    if (stops !== 'none') [host.clockBase, host.clockSince] = [this.clock(host), pausedUntil];
+    if (stops === 'monotonic') host.wallOffsetMs += ms * host.clockRate;
+    this.schedule.after(ms - FIRST_READ_MS, null, () => {
+      if (host.isUp && host.pausedUntil === pausedUntil) this.read(host, true);
+    });
+  }
+
   setClockRate(host: Host, rate: number): void {
     this.coverage.count('clock changes');
     host.clockBase = this.clock(host);
@@ -447,11 +466,15 @@ export class Cluster {
   }
 
   /** Sends a client's read to this node. Returns the number of the read. */
-  read(host: Host): number {
+  read(host: Host, mayUseLease = false): number {
     const id = host.nextReadId++;
-    host.reads.set(id, this.checks.readBegins());
+    const { readLease } = this.options;
+    // A lease must end before the next leader commits anything, even if no client has seen that yet.
+    const required = readLease === undefined ? this.checks.readBegins() : this.checks.committedIndex;
+    host.reads.set(id, { required, mayBeStale: mayUseLease && readLease === 'frozen' });
+    const now = this.clock(host);
     if (this.options.mutation === 'unconfirmed-reads' && host.leads) this.endRead(host, id);
-    else this.step(host, { type: 'read', now: this.clock(host), id });
+    else this.step(host, { type: 'read', now, id, mayUseLease, wall: now + host.wallOffsetMs });
     return id;
   }
 
@@ -495,7 +518,7 @@ export class Cluster {
 
   /** Returns the time of the node's own clock in ms. */
   clock(host: Host): number {
-    return host.clockBase + (this.now - host.clockSince) * host.clockRate;
+    return host.clockBase + Math.max(0, this.now - host.clockSince) * host.clockRate;
   }
 
   // --- The driver ------------------------------------------------------------------------------------------
@@ -506,7 +529,13 @@ export class Cluster {
         host.unhealthy = this.unhealthy;
         this.step(host, { type: 'fitness', unhealthy: this.unhealthy, now: this.clock(host) });
       }
-      this.step(host, { type: 'tick', diskLow: host.fullUntil > this.now, now: this.clock(host) });
+      const { readLeaseMs } = this;
+      this.step(host, {
+        type: 'tick',
+        diskLow: host.fullUntil > this.now,
+        readLeaseMs,
+        now: this.clock(host),
+      });
       this.scheduleTick(host);
     });
   }
@@ -521,6 +550,7 @@ export class Cluster {
     const view = { role: node.role.name, term, lastIndex: log.lastIndex, commit: commitIndex };
     this.trace.step(this.now, host.id, event, effects, view);
     this.checks.stepped(host, node);
+    countLeasedRead(this, node, event);
     if (node.recovering !== host.recovering) this.recoveringChanged(host, node.recovering);
     for (const effect of effects) this.perform(host, node, effect);
     check(
@@ -910,10 +940,11 @@ export class Cluster {
   }
 
   private endRead(host: Host, id: number): void {
-    const required = host.reads.get(id);
-    check(required !== undefined, 'DC', () => `${host.id} replies to read ${id}, which is not pending`);
+    const read = host.reads.get(id);
+    check(read !== undefined, 'DC', () => `${host.id} replies to read ${id}, which is not pending`);
     host.reads.delete(id);
-    this.checks.readEnds(host.id, required, host.applied);
+    if (read.mayBeStale && host.applied < read.required) this.coverage.count('stale leased reads');
+    else this.checks.readEnds(host.id, read.required, host.applied);
     this.coverage.count(host.leads ? 'reads on leaders' : 'reads on followers');
   }
 

@@ -4,11 +4,13 @@
  *   [--seeds N] [--from K] [--all]     N seeds, starting at K; with --all, continues after a failure
  *   --seed K                           one seed, with its trace
  *   --workload NAME                    only this workload, if the simulator has several
+ *   --read-lease frozen                with a read lease and broken clocks, if the simulator has them
  *
  * Prints in how many seeds each situation occurred. Exit code 1: an invariant was violated.
  */
 import { setImmediate } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import type { LeaseMode } from './read-leases.ts';
 
 const PROGRESS_EVERY = 1000;
 
@@ -21,8 +23,14 @@ export interface SeedResult {
 export interface Simulator {
   readonly defaultSeeds: number;
   readonly workloads?: readonly string[];
+  readonly leaseModes?: readonly LeaseMode[];
   /** Runs one seed. If `traces` is true, also prints its trace. */
-  simulate(seed: number, traces: boolean, workload: string | undefined): Promise<SeedResult>;
+  simulate(
+    seed: number,
+    traces: boolean,
+    workload: string | undefined,
+    readLease?: LeaseMode,
+  ): Promise<SeedResult>;
   /** Prints further results before the summary, given the number of seeds that reached each situation. */
   report(seeds: number, seedsWith: ReadonlyMap<string, number>): void;
 }
@@ -30,14 +38,17 @@ export interface Simulator {
 export async function runCommandLine(simulator: Simulator): Promise<void> {
   const text = { type: 'string' } as const;
   const { values } = parseArgs({
-    options: { seeds: text, from: text, seed: text, workload: text, all: { type: 'boolean' } },
+    options: {
+      seeds: text,
+      from: text,
+      seed: text,
+      workload: text,
+      'read-lease': text,
+      all: { type: 'boolean' },
+    },
   });
-  const { workload } = values;
-  const { workloads = [] } = simulator;
-  if (workload !== undefined && !workloads.includes(workload))
-    throw new Error(
-      `--workload ${workload}: unknown workload; this simulator has ${workloads.join(', ') || 'none'}`,
-    );
+  const workload = choice('workload', values.workload, simulator.workloads);
+  const readLease = choice('read-lease', values['read-lease'], simulator.leaseModes);
   const traces = values.seed !== undefined;
   const from = natural('seed', values.seed, natural('from', values.from, 1));
   const count = traces ? 1 : natural('seeds', values.seeds, simulator.defaultSeeds);
@@ -52,7 +63,7 @@ export async function runCommandLine(simulator: Simulator): Promise<void> {
     `${done} seeds from ${from}, ${failed} failed, ${totalSteps} steps, ${((performance.now() - began) / 1000).toFixed(1)} s`;
   while (done < count && (failed === 0 || values.all === true)) {
     const seed = from + done++;
-    const { failure, steps, situations } = await simulator.simulate(seed, traces, workload);
+    const { failure, steps, situations } = await simulator.simulate(seed, traces, workload, readLease);
     // The product's real timers keep a world from being garbage-collected until they have fired.
     await setImmediate();
     totalSteps += steps;
@@ -71,6 +82,17 @@ export async function runCommandLine(simulator: Simulator): Promise<void> {
 
 export function printCount(seeds: number, what: string): void {
   console.log(`${String(seeds).padStart(7)} ${what}`);
+}
+
+/** Parses the value of the option `--name`, which must be one of `choices`. */
+export function choice<Choice extends string>(
+  name: string,
+  text: string | undefined,
+  choices: readonly Choice[] = [],
+): Choice | undefined {
+  const chosen = choices.find((each) => each === text);
+  if (chosen === text) return chosen;
+  throw new Error(`--${name} ${text}: unknown value; this simulator has ${choices.join(', ') || 'none'}`);
 }
 
 /** Parses the value of the option `--name`, which must be a positive integer. */

@@ -70,7 +70,18 @@ export const SCENARIOS = [
   'quiet times',
 ] as const;
 
-export type Scenario = (typeof SCENARIOS)[number];
+export type Scenario = (typeof SCENARIOS)[number] | LeaseScenario;
+
+/** Counted only in runs with `--read-lease`. */
+export const LEASE_SCENARIOS = [
+  'changes of the read lease',
+  'leased reads',
+  'leased reads at a deposed leader',
+  'leased reads during a change of the configuration',
+  'stale leased reads',
+] as const;
+
+export type LeaseScenario = (typeof LEASE_SCENARIOS)[number];
 
 /** Counts how often each of a fixed list of events occurs. */
 export class Counters<Name extends string> {

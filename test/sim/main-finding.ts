@@ -26,7 +26,7 @@ export async function printRun(seed: number, view: View): Promise<void> {
 }
 
 export async function printFinding(seed: number, view: View): Promise<void> {
-  const { steps, mutation, world } = view;
+  const { steps, mutation, world, readLease } = view;
   const shrinks = view.shrink && worldOf(seed, world) === 'core';
   if (view.shrink && !shrinks)
     console.log(`seed ${seed} runs in the node world, whose runs cannot be shrunk`);
@@ -34,7 +34,7 @@ export async function printFinding(seed: number, view: View): Promise<void> {
     await printRun(seed, view);
     return;
   }
-  const found = run({ seed, steps, mutation, watch: null });
+  const found = run({ seed, steps, mutation, readLease, watch: null });
   if (found.failure === null) {
     console.log(`seed ${seed} violates no invariant: there is nothing to shrink`);
     return;

@@ -3,7 +3,7 @@
  *
  *   npm run sim -- [--seeds N] [--minutes M] [--seed FIRST] [--steps N] [--workers N] [--mutate NAME]
  *                       [--world mixed|core|node] [--trace] [--shrink] [--diagram [text|mermaid]] [--lines N]
- *                       [--share-modules]
+ *                       [--share-modules] [--read-lease bounded|frozen]
  *   npm run sim -- --script FILE [--diagram [text|mermaid]] [--lines N]
  *
  * Runs at least N seeds and for at least M minutes, starting at FIRST (by default 200 seeds from 1; with
@@ -27,7 +27,8 @@ import {
   worldOf,
   WORLDS,
 } from './seeds.ts';
-import { natural } from './command-line.ts';
+import { choice, natural } from './command-line.ts';
+import { LEASE_MODES } from './read-leases.ts';
 
 const DEFAULT_SEEDS = 200;
 const DEFAULT_STEPS = 10_000;
@@ -64,6 +65,7 @@ function parse(): Arguments {
       world: { type: 'string' },
       'share-modules': { type: 'boolean', default: false },
       mutate: { type: 'string' },
+      'read-lease': { type: 'string' },
       trace: { type: 'boolean', default: false },
       shrink: { type: 'boolean', default: false },
       diagram: { type: 'string' },
@@ -93,6 +95,7 @@ function parse(): Arguments {
     workers: natural('workers', values.workers, availableParallelism()),
     mutation: (mutate as Mutation | undefined) ?? null,
     world: world ?? (mutate === undefined ? 'mixed' : 'core'),
+    readLease: choice('read-lease', values['read-lease'], LEASE_MODES),
     trace: values.trace,
     shrink: values.shrink,
     sharesModules: values['share-modules'],
@@ -192,9 +195,9 @@ async function runAll(args: Arguments): Promise<Campaign> {
 /** Runs one worker thread until no seeds are left. */
 function work(
   campaign: Campaign,
-  { steps, mutation, world, sharesModules = false }: Settings,
+  { steps, mutation, world, readLease, sharesModules = false }: Settings,
 ): Promise<void> {
-  const settings: Settings = { steps, mutation, world, sharesModules };
+  const settings: Settings = { steps, mutation, world, readLease, sharesModules };
   const worker = new Worker(new URL('./main-worker.ts', import.meta.url), { workerData: settings });
   return new Promise((resolve, reject) => {
     const next = (): void => {
@@ -223,7 +226,10 @@ async function printResult(campaign: Campaign, args: Arguments): Promise<void> {
     console.log(`seed ${finding.seed}, step ${finding.step}: ${finding.what}`);
     const mutate = mutation === null ? '' : ` --mutate ${mutation}`;
     const world = ` --world ${worldOf(finding.seed, args.world)}`;
-    console.log(`to reproduce: npm run sim -- --seed ${finding.seed} --steps ${args.steps}${world}${mutate}`);
+    const lease = args.readLease === undefined ? '' : ` --read-lease ${args.readLease}`;
+    console.log(
+      `to reproduce: npm run sim -- --seed ${finding.seed} --steps ${args.steps}${world}${lease}${mutate}`,
+    );
   }
   console.log(campaign.summary());
   if (mutation === null) {

@@ -24,6 +24,7 @@ import { HEALTHY_NETWORK, type NetworkConditions } from './network.ts';
 import { clearFaults, quietMs } from './quiet.ts';
 import { originOf } from './origin.ts';
 import { Random } from './random.ts';
+import { startLeaseFaults } from './read-leases.ts';
 
 const FAULTS = [
   'crash',
@@ -183,6 +184,17 @@ export class Nemesis {
       if (faults.includes('transfer')) this.disturbTransfer(host, effects);
     };
     if (faults.includes('transfer')) cluster.network.intercept = (...sent) => this.delayTransfer(...sent);
+    const { readLease: mode, seed, electionMs } = cluster.options;
+    if (mode === undefined) return;
+    startLeaseFaults({
+      mode,
+      seed,
+      electionMs,
+      nodes: cluster.hosts,
+      coverage: cluster.coverage,
+      act: (action) => this.act(action),
+      later: (ms, action) => this.later(ms, action),
+    });
   }
 
   /** Stops the nemesis from choosing further actions. */
@@ -309,7 +321,8 @@ export class Nemesis {
         this.disturbDisk(this.victim());
         break;
       case 'clock':
-        // Change the speed of some clocks at random, since no guarantee may depend on it.
+        if (cluster.options.readLease === 'bounded') break;
+        // Change the speed of some clocks at random, since no other guarantee may depend on it.
         for (const host of cluster.hosts)
           if (random.chance(0.5)) this.act({ type: 'clockRate', node: host.id, rate: random.spread(0.2, 5) });
         break;

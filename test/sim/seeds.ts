@@ -2,6 +2,7 @@
 import type { Mutation } from './disk.ts';
 import { type NodeRunResult, runNodes } from './node-world/run.ts';
 import { run, type RunOptions, type RunResult } from './simulation.ts';
+import type { LeaseMode } from './read-leases.ts';
 
 /** Out of this many seeds, two (one in each world) are run twice. Both runs must produce the same trace. */
 const REPEAT_EVERY = 20;
@@ -24,6 +25,7 @@ export interface Settings {
   /** Only supported in the core world. With a mutation, all seeds run there. */
   readonly mutation: Mutation | null;
   readonly world: World;
+  readonly readLease?: LeaseMode | undefined;
   /** See `NodeWorldOptions.sharesModules`. */
   readonly sharesModules?: boolean;
 }
@@ -91,9 +93,9 @@ export async function runSeeds({ first, count }: SeedRange, settings: Settings):
 /** Runs one seed in its world. */
 export async function runSeed(
   seed: number,
-  { steps, mutation, world, sharesModules = false }: Settings,
+  { steps, mutation, world, readLease, sharesModules = false }: Settings,
   watch: RunOptions['watch'] = null,
 ): Promise<RunResult | NodeRunResult> {
-  if (worldOf(seed, world) === 'core') return run({ seed, steps, mutation, watch });
-  return runNodes({ seed, steps, watch, sharesModules });
+  if (worldOf(seed, world) === 'core') return run({ seed, steps, mutation, readLease, watch });
+  return runNodes({ seed, steps, watch, readLease, sharesModules });
 }

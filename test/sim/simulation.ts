@@ -11,6 +11,7 @@ import { check, Failure } from './failure.ts';
 import { stopFaults, Nemesis, plan } from './nemesis.ts';
 import { catchUpMs } from './quiet.ts';
 import type { TraceRecord } from './trace.ts';
+import type { LeaseMode } from './read-leases.ts';
 
 /**
  * Time allowed for the cluster to converge after the faults stop, and again for serving requests, as a
@@ -37,6 +38,7 @@ export interface RunOptions {
   /** Number of node steps before the faults stop. */
   readonly steps: number;
   readonly mutation: Mutation | null;
+  readonly readLease?: LeaseMode | undefined;
   /** Called with every record of the trace. */
   readonly watch: ((record: TraceRecord) => void) | null;
 }
@@ -63,9 +65,9 @@ export interface RunResult {
 }
 
 /** Runs the simulation for one seed. */
-export function run({ seed, steps, mutation, watch }: RunOptions): RunResult {
+export function run({ seed, steps, mutation, readLease, watch }: RunOptions): RunResult {
   const { options, profile } = plan(seed, mutation);
-  const cluster = new Cluster({ ...options, watch });
+  const cluster = new Cluster({ ...options, readLease, watch });
   const nemesis = new Nemesis(cluster, profile);
   let faultsStopAt = Number.POSITIVE_INFINITY;
   const failure = failureOf(() => {
@@ -75,7 +77,11 @@ export function run({ seed, steps, mutation, watch }: RunOptions): RunResult {
     nemesis.stop();
     mustServe(cluster);
   });
-  return resultOf(cluster, failure, { options, actions: nemesis.actions, faultsStopAt });
+  return resultOf(cluster, failure, {
+    options: { ...options, readLease },
+    actions: nemesis.actions,
+    faultsStopAt,
+  });
 }
 
 /** Thrown to end a replay at its time limit. */

@@ -244,6 +244,8 @@ export class SimulatedClient {
       },
       repeated: () => this.#world.coverage.count('named writes not run twice'),
     });
+    // The oracle accepts no stale read.
+    session.needsRounds = this.#world.options.readLease === 'frozen';
     this.#session = session;
     return session;
   }

@@ -17,6 +17,8 @@ export class MachineClock {
   #rate = 1;
   #base: number;
   #since = 0;
+  /** For how long the monotonic clock has been stopped in all. */
+  #stoppedMs = 0;
   /** Skew of the wall clock, in ms. */
   wallOffsetMs = 0;
   readonly #epochMs: number;
@@ -39,16 +41,28 @@ export class MachineClock {
     this.#rate = rate;
   }
 
+  /** Stops the monotonic clock for `ms`, which delays its timers as well. */
+  stopMonotonic(ms: number): void {
+    this.#base = this.#monotonic();
+    this.#since = this.#schedule.now + ms;
+    this.#stoppedMs += ms;
+  }
+
   /** Returns the clock for one process. Its timers are cancelled when the process dies. */
   of(process: Process): Clock {
     const after = (ms: number, callback: () => void): (() => void) => {
       let waits = true;
-      this.#schedule.after(ms / this.#rate, process, () => {
+      const dueAt = this.#schedule.now + ms / this.#rate;
+      const stoppedMs = this.#stoppedMs;
+      const fire = (): void => {
         if (!waits) return;
+        const leftMs = dueAt + (this.#stoppedMs - stoppedMs) - this.#schedule.now;
+        if (leftMs > 0) return this.#schedule.after(leftMs, process, fire);
         waits = false;
         this.#disturbed();
         callback();
-      });
+      };
+      this.#schedule.after(ms / this.#rate, process, fire);
       return () => {
         waits = false;
       };
@@ -76,6 +90,6 @@ export class MachineClock {
   }
 
   #monotonic(): number {
-    return this.#base + (this.#schedule.now - this.#since) * this.#rate;
+    return this.#base + Math.max(0, this.#schedule.now - this.#since) * this.#rate;
   }
 }

@@ -2,7 +2,7 @@
  * The events that are counted in a node-world run. An event that never occurs shows up as a zero in the
  * report.
  */
-import { Counters } from '../coverage.ts';
+import { Counters, type LeaseScenario } from '../coverage.ts';
 export const NODE_SCENARIOS = [
   'steps',
   'messages through the codec',
@@ -102,7 +102,7 @@ export const NODE_SCENARIOS = [
   'histories found linearizable',
 ] as const;
 
-export type NodeScenario = (typeof NODE_SCENARIOS)[number];
+export type NodeScenario = (typeof NODE_SCENARIOS)[number] | LeaseScenario;
 
 export class NodeCoverage extends Counters<NodeScenario> {
   constructor() {

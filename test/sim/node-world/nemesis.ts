@@ -13,6 +13,8 @@ import type { Machine } from './machine.ts';
 import { CORRUPTIONS, FAST, type Operation, type Speed } from './storage.ts';
 import { ELECTION_HEARTBEATS, type NodeWorld, type NodeWorldOptions } from './world.ts';
 import { kernelError } from '../file-system.ts';
+import { startLeaseFaults } from '../read-leases.ts';
+import { performLeaseAction } from './lease-actions.ts';
 
 const YEAR_MS = 365 * 24 * 3_600_000;
 
@@ -144,6 +146,17 @@ export class NodeNemesis {
       this.#failedStarts.set(machine, machine.life);
       this.#later(this.#random.spread(1, this.#profile.downMs), () => this.#restore(machine));
     };
+    const { readLease: mode, seed } = world.options;
+    if (mode === undefined) return;
+    startLeaseFaults({
+      mode,
+      seed,
+      electionMs: this.#electionMs,
+      nodes: world.machines,
+      coverage: world.coverage,
+      act: (action) => performLeaseAction(world, action),
+      later: (ms, action) => this.#later(ms, action),
+    });
   }
 
   /** Ends all faults permanently, and starts all nodes. */
@@ -251,7 +264,7 @@ export class NodeNemesis {
         this.#corruptDisk(this.#victim());
         break;
       case 'clock':
-        this.#changeClock(this.#victim());
+        if (world.options.readLease !== 'bounded') this.#changeClock(this.#victim());
         break;
       case 'lull':
         // The clients pause, so that the log becomes idle and records how much of it is durable.

@@ -8,7 +8,7 @@ import { check, Failure } from '../failure.ts';
 import { Random } from '../random.ts';
 import type { RunOptions, RunResult } from '../simulation.ts';
 import type { NodeCoverage } from './coverage.ts';
-import { MESSAGE_LIFE_ELECTIONS, NodeNemesis, planNodes } from './nemesis.ts';
+import { MESSAGE_LIFE_ELECTIONS, NodeNemesis, type NodeProfile, planNodes } from './nemesis.ts';
 import { holds, LAST_QUEUE, WaitingClient } from './waiting-client.ts';
 import { ELECTION_HEARTBEATS, NodeWorld } from './world.ts';
 
@@ -40,6 +40,7 @@ export async function runNodes({
   seed,
   steps,
   watch,
+  readLease,
   sharesModules = false,
 }: NodeRunOptions): Promise<NodeRunResult> {
   const { options, profile } = planNodes(seed, watch);
@@ -47,7 +48,14 @@ export async function runNodes({
   const retrying = { clients: random.pick([0, 0, 1, 3]), keysKept: random.pick([1, 4, 16]) };
   const hasRetries = !options.wild && retrying.clients > 0;
   const delaysBatches = Random.of(seed, 'delays').chance(0.5);
-  const world = new NodeWorld({ ...options, sharesModules, delaysBatches, ...(hasRetries && { retrying }) });
+  const leases = readLease && { readLease, majorityHasCorrectClocks: false };
+  const world = new NodeWorld({
+    ...options,
+    ...leases,
+    sharesModules,
+    delaysBatches,
+    ...(hasRetries && { retrying }),
+  });
   let failure: Failure | null = null;
   // In a real node, an unhandled rejection would terminate the process.
   const unhandled = (error: unknown): void => {
@@ -58,7 +66,7 @@ export async function runNodes({
   };
   process.on('unhandledRejection', unhandled);
   try {
-    const nemesis = new NodeNemesis(world, profile);
+    const nemesis = new NodeNemesis(world, leases ? milder(profile) : profile);
     while (world.trace.steps < steps && world.now < FAULTS_MS_MAX) await world.next();
     nemesis.stopFaults();
     await mustServe(world);
@@ -76,6 +84,11 @@ export async function runNodes({
     hash: world.trace.hash >>> 0,
     records: world.trace.records(),
   };
+}
+
+/** Leaves room for the faults that are aimed at read leases, which need a majority that works. */
+function milder({ faults, faultMs, downMs }: NodeProfile): NodeProfile {
+  return { faults: faults.slice(0, 4), faultMs: 3 * faultMs, downMs };
 }
 
 /**

@@ -28,15 +28,18 @@ export interface SessionListener {
 /** A command as an argument list. */
 export type Words = readonly string[];
 
+const USER: ClientIdentity = { ...NODE_CLIENT.identity, userName: 'default' };
+
 export class Session implements Client {
   readonly machine: Machine;
   readonly reply: Recorder = new Recorder();
-  readonly identity: ClientIdentity = NODE_CLIENT.identity;
   readonly flowControl = null;
   readonly group = null;
   watches: readonly Watch[] = [];
   /** Whether blocking commands are forwarded instead of being redirected. */
   isProxied = false;
+  /** Whether its reads always take a round, like those of a node. */
+  needsRounds = false;
   /** Called if the client has left, and has certainly not been served. */
   onCancelled: (() => void) | null = null;
   #block: ((outcome: Blocked) => void) | null = null;
@@ -48,6 +51,11 @@ export class Session implements Client {
   constructor(machine: Machine, listener: SessionListener) {
     this.machine = machine;
     this.#listener = listener;
+  }
+
+  /** Only the reads of a user may use a lease. The simulated proxy knows no users. */
+  get identity(): ClientIdentity {
+    return this.needsRounds || this.isProxied ? NODE_CLIENT.identity : USER;
   }
 
   /** The keys that the single pending request is blocked on. Empty if it is not blocked. */

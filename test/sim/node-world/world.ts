@@ -56,6 +56,7 @@ import { Queues } from './queues.ts';
 import { RetryingClient } from './retrying-client.ts';
 import { WaitingClient } from './waiting-client.ts';
 import { newConfiguration, numberedMembers } from '../../../src/raft/testing/configurations.ts';
+import { countLeasedRead, type LeaseMode } from '../read-leases.ts';
 
 export interface NodeWorldOptions {
   readonly seed: number;
@@ -99,6 +100,7 @@ export interface NodeWorldOptions {
   readonly sharesModules?: boolean;
   /** See `DriverOptions.delaysBatches`. Default: true. */
   readonly delaysBatches?: boolean;
+  readonly readLease?: LeaseMode | undefined;
   readonly watch: ((record: TraceRecord) => void) | null;
 }
 
@@ -643,6 +645,7 @@ export class NodeWorld {
     if (opened) this.checks.opened(machine, node);
     this.#checkEvent(machine, event, effects);
     this.checks.stepped(machine, node);
+    countLeasedRead(this, node, event);
     for (const effect of effects) this.#checkEffect(machine, node, effect);
     if (this.trace.steps % INSPECTION_STEPS === 0) this.checks.inspect(machine, node);
     this.onStepped?.(machine, effects, event);

@@ -5,6 +5,7 @@ import { awaitsSlot, shardRedirection } from '../../../src/server/clients/slots.
 import type { Blocked, Outcome as EngineOutcome } from '../../../src/server/engine/outcome.ts';
 import { writeOutcome } from '../../../src/server/testing/requests.ts';
 import {
+  callsOf,
   type Client,
   isWrite,
   NODE_CLIENT,
@@ -147,6 +148,13 @@ function heldMsMax(way: Routing, request: Request, wasLocked: boolean): number {
   return proxy + (footprintOf(request, footprint).slot < 0 ? spread : 0);
 }
 
+function isPlainRead(request: Request): boolean {
+  return (
+    request.kind !== 'watch' &&
+    callsOf(request).every(({ command: { write, group } }) => !write && group !== 'lock')
+  );
+}
+
 /** Submits requests as one pipeline. The returned `slot` is that of the last request. */
 export function callAt(
   world: World,
@@ -156,6 +164,7 @@ export function callAt(
   relaxedOrder: boolean = false,
 ): Promise<{ outcomes: Outcome[]; slot: number }> {
   return new Promise((resolve) => {
+    const { staleReads } = world;
     const repeated = new Set<number>();
     let watches: readonly Watch[] = [];
     let [open, since] = [asks.length, world.time.now];
@@ -187,6 +196,8 @@ export function callAt(
         if (reply instanceof Error && NOT_RUN.test(reply.message)) return { kind: 'refused' };
         if (reply === undefined || (reply instanceof Error && /^(?:UNKNOWN|CLUSTERDOWN)/.test(reply.message)))
           return { kind: 'unknown' };
+        // The clients accept no stale read, so they discard each reply that may be one.
+        if (world.staleReads > staleReads && isPlainRead(requests[at]!)) return { kind: 'unknown' };
         return { kind: 'reply', reply, watches, isRepeated: repeated.has(at) };
       });
       resolve({ outcomes, slot });

@@ -9,7 +9,7 @@ import type { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored } from '../../../src/store/testing/harness.ts';
 import { successorId } from '../../../src/wal/cluster-id.ts';
 import { storeAt } from '../origin-store.ts';
-import { SimNode, type Snapshot } from './node.ts';
+import { DEPOSED_MS_MAX, SimNode, type Snapshot } from './node.ts';
 import { checkReadable } from './upgrade.ts';
 import type { World } from './world.ts';
 
@@ -92,7 +92,8 @@ export class Group {
     const kept = lost.splice(0, random.below(lost.length + 1));
     if (lost.length > 0) this.#world.count('uncommitted entry lost');
     if (kept.length > 0) this.#world.count('uncommitted entry kept');
-    for (const node of this.nodes) node.learnLeaderAfter(random.spread(1, node === leader ? 400 : 50));
+    for (const node of this.nodes)
+      node.learnLeaderAfter(random.spread(1, node === leader ? DEPOSED_MS_MAX : 50));
     time.after(gapMs, () => this.#elect(kept));
   }
 
@@ -130,7 +131,8 @@ export class Group {
     leader.lead(term, index);
     this.append(leader, { index, term, type: EntryType.noop, payload: new Uint8Array(0) });
     for (const node of alive)
-      if (node !== leader) node.learnLeaderAfter(world.random.spread(0.2, node.leading ? 400 : 20));
+      if (node !== leader)
+        node.learnLeaderAfter(world.random.spread(0.2, node.leading ? DEPOSED_MS_MAX : 20));
   }
 
   #commit(entry: Entry): void {

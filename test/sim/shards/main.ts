@@ -15,9 +15,11 @@ const totals = new Map<string, number>();
 await runCommandLine({
   defaultSeeds: 200,
   workloads: ['locks', 'transactions'],
-  async simulate(seed, traces, workload) {
+  leaseModes: ['frozen'],
+  async simulate(seed, traces, workload, readLease) {
     const plan = workload === 'locks' ? LOCKS_ONLY : workload === 'transactions' ? transactionPlan(seed) : {};
-    const { failure, counts, events } = await simulate(seed, plan, traces ? console.log : undefined);
+    const fixed = { ...plan, hasEndlessReadLeases: readLease === 'frozen' };
+    const { failure, counts, events } = await simulate(seed, fixed, traces ? console.log : undefined);
     for (const [situation, count] of workload === 'transactions' ? counts : [])
       if (situation.startsWith(COVERED)) totals.set(situation, (totals.get(situation) ?? 0) + count);
     return { failure, steps: events, situations: [...counts.keys()].filter((each) => !totals.has(each)) };

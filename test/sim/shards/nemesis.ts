@@ -84,6 +84,7 @@ export class Nemesis {
     while (!world.faultsStopped) {
       await world.time.sleep(random.spread(20, 0.6 * plan.faultPhaseMs));
       if (plan.faults.length > 0) this.#inject(random.pick(plan.faults), random.pick(world.groups));
+      if (plan.hasEndlessReadLeases) this.#inject('depose', random.pick(world.groups));
     }
   }
 

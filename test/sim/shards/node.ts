@@ -32,6 +32,8 @@ import type { Group } from './group.ts';
 import type { World } from './world.ts';
 
 export const DATABASES = 3;
+/** How long a deposed leader may believe that it still leads. */
+export const DEPOSED_MS_MAX = 400;
 const EXPIRE_EVERY_MS = 100;
 const START_CHECK_MS = 10;
 const BLOCK_BYTES = 16 * 1024;
@@ -115,7 +117,9 @@ export class SimNode {
         isDiskBusy: () => false,
         isDiskFull: () => group.isDiskFull,
         propose: (id, payload) => this.#propose(id, payload),
-        read: (id) => this.#read(id),
+        hasReadLease: () =>
+          world.plan.hasEndlessReadLeases && this.leading && store.appliedIndex >= this.#firstOfTerm,
+        read: (id, mayUseLease) => (mayUseLease ? this.#readUnderLease(id) : this.#read(id)),
       },
     });
     this.accounts.attach(this);
@@ -272,7 +276,8 @@ export class SimNode {
 
   /** After `ms`, the node learns which node is leader at that time. */
   learnLeaderAfter(ms: number): void {
-    this.#clock.after(ms, () => {
+    const isLate = this.leading && this.#world.plan.hasEndlessReadLeases;
+    this.#clock.after(isLate ? DEPOSED_MS_MAX : ms, () => {
       const { leader, term } = this.group;
       if (leader === this || (leader === this.#leader && term === this.term)) return;
       this.term = term;
@@ -373,6 +378,17 @@ export class SimNode {
       this.#reads.set(id, index);
       this.#serveReads();
     });
+  }
+
+  #readUnderLease(id: number): void {
+    const { group } = this;
+    let index = group.commitIndex;
+    while (group.committedAt(index)!.term > this.term) index--;
+    const isStale = index < group.commitIndex;
+    if (isStale) this.#world.staleReads++;
+    this.#world.count(isStale ? 'stale leased read' : 'leased read');
+    this.#reads.set(id, index);
+    this.#serveReads();
   }
 
   #serveReads(): void {

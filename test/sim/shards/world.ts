@@ -81,6 +81,8 @@ export interface Plan {
   readonly hasLocks: boolean;
   /** The clients that send transactions across shards. */
   readonly transactions: TransactionPlan | null;
+  /** Whether a leader trusts its read lease until it learns that it is deposed, as with a frozen clock. */
+  readonly hasEndlessReadLeases: boolean;
 }
 
 /** Short runs with only the clients of leases and locks. */
@@ -122,6 +124,7 @@ function planOf(random: Random, origin: Origin, fixed: Partial<Plan>): Plan {
     hasLocks,
     faultPhaseMs: 1000,
     transactions: null,
+    hasEndlessReadLeases: false,
     ...fixed,
   };
 }
@@ -164,6 +167,8 @@ export class World {
   readonly leases: LeaseOracle;
   readonly groups: Group[] = [];
   faultsStopped = false;
+  /** The number of leased reads that have missed a committed entry. */
+  staleReads = 0;
   readonly #trace: ((line: string) => void) | undefined;
   #failure: string | null = null;
   #waitsFor = 'the shards to be set up';

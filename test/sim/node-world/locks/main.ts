@@ -14,10 +14,12 @@ const totals = new Map<string, number>();
 
 await runCommandLine({
   defaultSeeds: COVERING_SEEDS,
-  async simulate(seed, traces) {
+  leaseModes: ['frozen'],
+  async simulate(seed, traces, _workload, readLease) {
     const { failure, steps, counts } = await simulateLocks(
       seed,
       traces ? (record) => console.log(formatRecord(record)) : null,
+      readLease,
     );
     for (const [what, times] of counts) totals.set(what, (totals.get(what) ?? 0) + times);
     return { failure: failure === null ? null : inspect(failure), steps, situations: counts.keys() };

@@ -21,8 +21,12 @@ import { NodeNemesis, type NodeProfile, planNodes } from '../nemesis.ts';
 import { ELECTION_HEARTBEATS, NodeWorld, type NodeWorldOptions } from '../world.ts';
 import { ClientProcess, type Stage } from './client-process.ts';
 import { simulatedLibrary } from './library.ts';
+import type { LeaseMode } from '../../read-leases.ts';
+import { LEASE_SCENARIOS } from '../../coverage.ts';
 
 const FAULTS_MS = 5000;
+/** Leaves time for a leader to get a read lease, be suspended and return. */
+const LEASE_FAULTS_MS = 15_000;
 const TTL_MS = { min: 300, max: 1500 } as const;
 const CONVERGENCE_MS = 60_000;
 const HEARTBEAT_MS = 100;
@@ -77,10 +81,11 @@ export interface LockRun {
 export async function simulateLocks(
   seed: number,
   watch: ((record: TraceRecord) => void) | null = null,
+  readLease?: LeaseMode,
 ): Promise<LockRun> {
   const { options, profile } = planNodes(seed, watch);
   const random = Random.of(seed, 'locks');
-  const world = new LockWorld({ ...options, snapshotEntries: random.pick([10, 40, 200]) });
+  const world = new LockWorld({ ...options, readLease, snapshotEntries: random.pick([10, 40, 200]) });
   const electionMs = HEARTBEAT_MS * ELECTION_HEARTBEATS;
   const faults = profile.faults.filter((fault) => !OMITTED.includes(fault));
   let failure: Failure | null = null;
@@ -140,7 +145,7 @@ export class LockWorld implements Stage {
     for (let left = 3 + this.#random.below(3); left > 0; left -= 1) this.#startClient();
     const nemesis = new NodeNemesis(world, profile);
     this.#scheduleFault(this.#random.shuffled(OWN_FAULTS).slice(this.#random.below(OWN_FAULTS.length)));
-    await world.run(FAULTS_MS);
+    await world.run(world.options.readLease === undefined ? FAULTS_MS : LEASE_FAULTS_MS);
     nemesis.stopFaults();
     this.slowRate = 0;
     try {
@@ -252,7 +257,7 @@ export class LockWorld implements Stage {
     const { violations, counts } = checkLocks(this.history);
     for (const [name, what] of Object.entries(LOCK_COUNTS))
       this.#count(what, counts[name as keyof LockCounts]);
-    for (const what of NODE_COUNTS) this.#count(what, this.world.coverage.of(what));
+    for (const what of [...NODE_COUNTS, ...LEASE_SCENARIOS]) this.#count(what, this.world.coverage.of(what));
     check(violations.length === 0, 'LK', () => violations.slice(0, 3).map(describeViolation).join('\n'));
   }
 
