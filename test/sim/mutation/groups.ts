@@ -2,11 +2,13 @@
 import { MUTATIONS, type Mutation, type TestedMutation } from './mutations.ts';
 import { SLOW_ENTRIES } from './slow-entries.ts';
 import { UNIT_TESTED } from './unit-tested.ts';
+import { READ_LEASE_GUARDS } from './read-leases.ts';
 
 export type Mutations = readonly (Mutation | TestedMutation)[];
 
 export const GROUPS: Readonly<Record<string, Mutations>> = {
   simulated: MUTATIONS,
+  'read-lease': READ_LEASE_GUARDS,
   'slow-entries': SLOW_ENTRIES,
   'unit-tested': UNIT_TESTED,
 };

@@ -95,6 +95,7 @@ async function examine(mutation: Mutation, seeds: number): Promise<Outcome> {
     mutation.world === 'shards'
       ? [SHARDS_SIMULATOR]
       : [SIMULATOR, '--world', mutation.world, '--workers', '1'];
+  if (mutation.readLease !== undefined) simulator.push('--read-lease', mutation.readLease);
   let finding = await play(mutation, SEED_FINDING, [...simulator, '--seeds', String(seeds)]);
   let same: Finding | null = null;
   if (finding !== null) {

@@ -16,6 +16,7 @@
  *   the meantime. It takes three clients and four precisely ordered events for a client to stay blocked
  *   wrongly.
  */
+import type { LeaseMode } from '../read-leases.ts';
 import { SHARD_GUARDS } from './shards.ts';
 
 export interface Edit {
@@ -32,6 +33,7 @@ export interface Edit {
 export interface Mutation extends Edit {
   /** Which of the three simulators detects the removal of the guard. */
   readonly world: 'core' | 'node' | 'shards';
+  readonly readLease?: LeaseMode;
 }
 
 /** A mutation that one scenario or unit test detects. */
