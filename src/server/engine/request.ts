@@ -381,8 +381,9 @@ export function mayUseLease(request: Request): boolean {
   return request.kind === 'command' ? !needsRound(request) : !callsOf(request).some(needsRound);
 }
 
+/** A script may call any read. */
 function needsRound({ command }: Call): boolean {
-  return command.needsRound === true;
+  return command.needsRound === true || command.runsScripts === true;
 }
 
 /** Whether the request may depend on keys that it does not name. */
