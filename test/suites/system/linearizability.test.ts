@@ -3,10 +3,12 @@
  * of every key, so a lost acknowledged write would violate linearizability.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
+import { Links } from '../../support/faults/links.ts';
 import type { Cluster, NodeProcess } from '../../support/nodes/cluster.ts';
 import { Workload } from '../../support/nodes/workload.ts';
-import { startCluster } from '../../support/resources.ts';
+import { emptyCluster, startCluster } from '../../support/resources.ts';
+import { call } from '../../support/resp-client.ts';
 
 /** Longer than any election, so another node has long been the leader when the paused node resumes. */
 const PAUSE_MS = 3000;
@@ -111,4 +113,38 @@ test.each([
     await pauseLeader(await cluster.leader(), load);
   };
   await underLoad(['--snapshot-entries', '300', ...args], faults, 6);
+});
+
+test('the history is linearizable with a read lease, through partitions, suspensions, transfers and kills', {
+  timeout: 240_000,
+}, async () => {
+  const [links, cluster] = [new Links(), emptyCluster(['--proxy', '--snapshot-entries', '500'])];
+  onTestFinished(() => links.close());
+  const suspended = new URL('../../support/faults/suspended-clock.ts', import.meta.url).href;
+  for (const node of await cluster.addPeers(3, (each) => links.proxy(each)))
+    node.env = { ...node.env, NODE_OPTIONS: `--import=${suspended}` };
+  await cluster.launchAll();
+  await expect
+    .poll(async () => call(await cluster.leader(), 'CONFIG', 'SET', 'read-lease', '1s'), { timeout: 30_000 })
+    .toBe('OK');
+  const load = Workload.start({ addresses: () => cluster.nodes, followerReaders: 6 });
+  const partition =
+    (cut: (id: string) => void) =>
+    async ({ id }: NodeProcess) => {
+      cut(id);
+      await Promise.all([sleep(PAUSE_MS), load.progress(WRITES)]);
+      links.heal(id);
+    };
+  for (const fault of [
+    partition((id) => links.sever(id)),
+    partition((id) => links.hold(id, 'both')),
+    (leader: NodeProcess) => pauseLeader(leader, load),
+    (leader: NodeProcess) => cluster.restart(leader, 'SIGTERM'),
+    (leader: NodeProcess) => cluster.restart(leader, 'SIGKILL'),
+  ]) {
+    await load.progress(WRITES);
+    await fault(await cluster.leader());
+  }
+  await load.progress(WRITES);
+  await load.verify();
 });
