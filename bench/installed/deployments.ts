@@ -36,13 +36,15 @@ export interface Deployment extends Pick<Running, 'fillKeys' | 'settle' | 'stop'
   readonly connect: (port: number, workload: Workload, client: number) => Promise<Connection>;
 }
 
-export async function deployKvorum(program: string): Promise<Deployment> {
+export async function deployKvorum(program: string, readLease?: string): Promise<Deployment> {
   const cluster = await new InstalledCluster([], program).bootstrap();
   const children = cluster.nodes.flatMap((node) => node.process ?? []);
   adopt(children, cluster.root);
   const haproxy = await cluster.startHaproxy();
   await sleep(FIRST_CHECKS_MS);
   const [leader, follower] = [await cluster.leader(), await cluster.follower()];
+  if (readLease !== undefined && (await call(leader, 'CONFIG', 'SET', 'read-lease', readLease)) !== 'OK')
+    throw new Error('the read lease was rejected');
   const { ca, password } = cluster.credentials;
   const login = { secureContext: createSecureContext({ ca }), password };
   return {

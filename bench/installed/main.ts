@@ -6,6 +6,7 @@
  * ```
  * --redis8 PATH     a redis-server with TLS and WAITAOF
  * --against PATH    a second build of kvorum, shown as "other"
+ * --lease TIME      also kvorum with this read-lease
  * --match REGEX     rows by title, such as "HAProxy: SET c=50 P=16" (50 clients, pipelines of 16)
  * --rounds N        the number of rounds (5)
  * --seconds N       the duration of a measurement, doubled at a fixed rate (1)
@@ -44,6 +45,7 @@ const WARM_UP_CLIENTS = 3;
 const options = optionsOf({
   redis8: { type: 'string' },
   against: { type: 'string' },
+  lease: { type: 'string' },
   match: { type: 'string', default: '' },
   rounds: { type: 'string', default: '5' },
   seconds: { type: 'string', default: '1' },
@@ -79,12 +81,13 @@ console.log(table(['load', 'system', ...FIGURES], rows.flatMap(linesOf)));
 
 function chosenSystems(): System[] {
   const { redis8, against } = options;
-  const build = (name: string, program: string): System => ({
+  const build = (name: string, program: string, readLease?: string): System => ({
     name,
-    deploy: () => deployKvorum(program),
+    deploy: () => deployKvorum(program, readLease),
     needsWarmUp: true,
   });
   const all = [build('kvorum', programAt(CLI))];
+  if (options.lease !== undefined) all.push(build('with a lease', programAt(CLI), options.lease));
   if (against !== undefined) all.push(build('other', programAt(against)));
   if (redis8 === undefined) console.error('Redis is skipped; see --redis8');
   else all.push({ name: `Redis ${requireWaitAof(redis8)}`, deploy: () => deployRedis(redis8) });
