@@ -45,6 +45,10 @@ export class Identity implements ClientIdentity, Requester {
     return this.#connection.noTouch;
   }
 
+  get isWatching(): boolean {
+    return this.#connection.transaction.watchBytes > 0;
+  }
+
   get replyBytes(): number {
     return this.#connection.replyBytes;
   }

@@ -254,7 +254,10 @@ export class Driver implements Engine {
           else this.#step({ type: 'propose', id: batch, payload, freesSpace, now: 0 });
         },
         hasReadLease: () =>
-          this.#readLeaseMs > 0 && leaseStateOf(this.#node, clock.monotonic(), clock.wall()) !== 'none',
+          this.#readLeaseMs > 0 &&
+          // A live import or export compares and copies values with ordinary reads.
+          !store.shard.transfer.isActive &&
+          leaseStateOf(this.#node, clock.monotonic(), clock.wall()) !== 'none',
         read: (batch, mayUseLease) =>
           this.#step({ type: 'read', id: batch, mayUseLease, wall: clock.wall(), now: 0 }),
       },

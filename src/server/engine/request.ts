@@ -55,6 +55,8 @@ export interface ClientIdentity {
   readonly mayNeedPassword: boolean;
   /** Set by CLIENT NO-TOUCH. */
   readonly noTouch?: boolean;
+  /** Whether the client has sent a WATCH that still applies. */
+  readonly isWatching?: boolean;
   /** Null unless the client has a connection to this node. */
   readonly wait: ClientWait | null;
   /** Missing unless the client has a Redis connection to this node. */
@@ -378,6 +380,8 @@ export function mayUseLease(request: Request): boolean {
   // The nodes' own requests have no user, also after they were forwarded.
   if (request.client.identity.userName === undefined)
     return request.kind === 'text' && request.proof === 'lease';
+  // A value that is older than its watched version would make EXEC overwrite an update.
+  if (request.client.identity.isWatching === true && request.kind !== 'watch') return false;
   return request.kind === 'command' ? !needsRound(request) : !callsOf(request).some(needsRound);
 }
 

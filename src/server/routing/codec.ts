@@ -10,6 +10,7 @@
  * request  := head:u8  name  asker  limits  origin  body      head and name as in the store's `batch.ts`; format 1: no asker
  *   asker                 := user  index  flags:u8  database       see `writeUser` and {@link Sender}
  *   flags                 := 1 may need a password | 2 needs the position of its reply | 4 CLIENT NO-TOUCH
+ *                          | 8 watches keys               from log format 12 on
  *   limits                := previous  replyBytesMax               see `reply-limits.ts`
  *   origin                := 0 | 1 arguments       the client's address and name, unless it is a fast read
  *   command     (kind 1) := arguments
@@ -60,7 +61,7 @@ import { allocating } from '../../memory/garbage.ts';
 
 const FORMAT_VERSION = 1;
 const OUTCOMES_VERSION_WITH_NOTICE = 2;
-const SENDER_FLAG = { mayNeedPassword: 1, needsPosition: 2, noTouch: 4 } as const;
+const SENDER_FLAG = { mayNeedPassword: 1, needsPosition: 2, noTouch: 4, isWatching: 8 } as const;
 
 /** What the requests of a forwarding format contain, and what their sender accepts in the outcomes. */
 export interface Features {
@@ -125,6 +126,7 @@ export interface Sender {
   readonly mayNeedPassword: boolean;
   readonly needsPosition?: true;
   readonly noTouch?: true;
+  readonly isWatching?: true;
 }
 
 /**
@@ -209,10 +211,12 @@ export function encodeRequests(
     const { mayNeedPassword, consistency } = client.identity;
     const needsPosition = format >= FORMAT_OF.forwardingChannel && consistency?.receivesPushes === true;
     const noTouch = format >= FORMAT_OF.forwardingChannel && client.identity.noTouch === true;
+    const isWatching = format >= FORMAT_OF.readLease && client.identity.isWatching === true;
     writer.byte(
       (mayNeedPassword ? SENDER_FLAG.mayNeedPassword : 0) |
         (needsPosition ? SENDER_FLAG.needsPosition : 0) |
-        (noTouch ? SENDER_FLAG.noTouch : 0),
+        (noTouch ? SENDER_FLAG.noTouch : 0) |
+        (isWatching ? SENDER_FLAG.isWatching : 0),
     );
     if (format >= FORMAT_OF.databases) writer.varint(database);
     if (limits === null) return;
@@ -306,6 +310,7 @@ function readSender(reader: ByteReader): Sender | null {
   if (user === undefined) return null;
   let sender: Sender = { user, appliedIndex, mayNeedPassword: (flags & SENDER_FLAG.mayNeedPassword) !== 0 };
   if ((flags & SENDER_FLAG.noTouch) !== 0) sender = { ...sender, noTouch: true };
+  if ((flags & SENDER_FLAG.isWatching) !== 0) sender = { ...sender, isWatching: true };
   return (flags & SENDER_FLAG.needsPosition) === 0 ? sender : { ...sender, needsPosition: true };
 }
 

@@ -46,6 +46,10 @@ export class ForwardedIdentity implements ClientIdentity, Requester {
     return this.#sender?.noTouch === true;
   }
 
+  get isWatching(): boolean {
+    return this.#sender?.isWatching === true;
+  }
+
   permitted(request: Request): Request {
     const sender = this.#sender;
     if (sender === null) return request;

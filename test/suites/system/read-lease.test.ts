@@ -24,7 +24,9 @@ async function awaitLease(cluster: Cluster, ms: number | undefined): Promise<voi
   await expect.poll(configured, { timeout: 30_000 }).toBe(ms);
 }
 
-/** Returns how many rounds each read has waited for at the leader. Rounding hides those of background work. */
+/**
+ * Returns how many rounds each read has waited for at the leader. Rounding hides those of background work.
+ */
 async function roundsOf(leader: NodeProcess, read: () => Promise<unknown>): Promise<number> {
   const count = async () => (await scrape(leader))['read_round_duration_seconds_count']!;
   const before = await count();
@@ -44,7 +46,8 @@ describe('on the installed cluster', () => {
   test.each([
     ['GET a', 0],
     ['MULTI;GET a;EXEC', 0],
-    ['WATCH a;UNWATCH', 0],
+    ['WATCH a', 0],
+    ['WATCH a;GET a', 1],
     ['EVAL_RO return(1) 0', 1],
     ['CONFIG GET read-lease', 0],
     ['KVORUM.LOCKINFO lock', 1],
