@@ -14,6 +14,7 @@ import {
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { connectTo, suiteInstalled } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
+import { until } from '../../support/wait.ts';
 
 const READS = 40;
 
@@ -21,7 +22,7 @@ async function awaitLease(cluster: Cluster, ms: number | undefined): Promise<voi
   const configured = async () =>
     (await jsonOf<ClusterView>(request(await cluster.leader(), 'GET /v1/cluster')))!.configuration
       .readLeaseMs;
-  await expect.poll(configured, { timeout: 30_000 }).toBe(ms);
+  await until(`a lease of ${ms} ms`, async () => (await configured()) === ms);
 }
 
 /**
