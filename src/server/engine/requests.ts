@@ -130,7 +130,7 @@ export class Requests {
       else this.#reads.add(accepted, bytes);
     }
     this.#admission.reserve(bytes);
-    if (lane === 'read') this.#scheduleFlush();
+    if (lane === 'read') this.#reads.scheduleFlushFor(request);
     else this.#writes.scheduleFlushFor(request);
   }
 

@@ -15,7 +15,7 @@ import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
 import { ReadSlices } from '../slices/read-slices.ts';
-import { mayReadAnyKey, mayUseLease, type Request, slowCallsOf } from '../request.ts';
+import { type Client, mayReadAnyKey, mayUseLease, type Request, slowCallsOf } from '../request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 import { footprintOf, KeyList } from '../../../store/slots/footprint.ts';
 
@@ -34,6 +34,9 @@ export class ReadQueue {
   readonly #unconfirmed = new PendingBatches<ReadBatch>();
   /** Sent batches without replies, oldest first. The first may be waiting for the log's time to advance. */
   readonly #queue: ReadBatch[] = [];
+  /** The client of the last batch, if that was leased and had one request. */
+  #onlyClient: Client | null = null;
+  readonly #flushNow = (): void => this.flush();
 
   constructor(context: QueueContext, writes: WriteBatcher) {
     this.#context = context;
@@ -51,6 +54,13 @@ export class ReadQueue {
     const batch = (this.#open ??= new ReadBatch());
     batch.add(request, bytes);
     if (slowCallsOf(request) > 0) batch.mayBeSlow = true;
+  }
+
+  /** A lone client's leased read would share nothing with others, so it does not wait for the turn to end. */
+  scheduleFlushFor({ client }: Request): void {
+    const isAlone = client === this.#onlyClient;
+    this.#onlyClient = null;
+    if (!isAlone || this.#context.clock.afterRead?.(this.#flushNow) !== true) this.#context.scheduleFlush();
   }
 
   /** Calls back when the next round has ended, even if its reads then have to wait for an entry. */
@@ -71,6 +81,7 @@ export class ReadQueue {
       batch.requests.every(mayUseLease);
     if (!batch.isLeased && this.#shouldWait(batch)) return;
     this.#open = null;
+    if (batch.isLeased && batch.requests.length === 1) this.#onlyClient = batch.requests[0]?.client ?? null;
     batch.sentAt = this.#context.clock.monotonic();
     if (!batch.isLeased) this.#pacer.started(batch.sentAt);
     this.#queue.push(batch);
