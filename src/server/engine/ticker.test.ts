@@ -3,7 +3,11 @@ import type { Node } from '../../raft/state.ts';
 import { systemClock } from '../clock.ts';
 import { Ticker } from './ticker.ts';
 
-let node: { role: { name: string; heartbeatAt?: number }; electionDeadline: number; now: number };
+let node: {
+  role: { name: string; heartbeatAt?: number; leaseWaitEnd?: number | null };
+  electionDeadline: number;
+  now: number;
+};
 let ticker: Ticker;
 let ticks: number[];
 
@@ -37,10 +41,17 @@ test('an election deadline gets its own tick, which repeats until the deadline m
 
 test('a leader ticks when its heartbeat is due, also if a later tick is pending', () => {
   ticker.tickBy(90);
-  node.role = { name: 'leader', heartbeatAt: 60 };
+  node.role = { name: 'leader', heartbeatAt: 60, leaseWaitEnd: null };
   ticker.update();
   vi.advanceTimersByTime(70);
   expect(ticks).toEqual([61]);
+});
+
+test('a new leader ticks when it may begin to commit', () => {
+  node.role = { name: 'leader', heartbeatAt: 90, leaseWaitEnd: 55 };
+  ticker.update();
+  vi.advanceTimersByTime(56);
+  expect(ticks).toEqual([56]);
 });
 
 test('a stopped ticker leaves no timer', () => {
