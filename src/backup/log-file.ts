@@ -11,14 +11,18 @@ import { Chunks } from '../store/encoding/chunks.ts';
 import { decodeFile, type Header, type ByteStream, FileCheck } from './file.ts';
 
 const LENGTH_BYTES = 4;
+const NO_BATCH = new Uint8Array(0);
 
-export function* encodeEntries(entries: readonly Entry[]): Generator<Uint8Array, void, void> {
-  for (const { type, payload } of entries) {
-    const length = Buffer.alloc(LENGTH_BYTES);
-    if (type === EntryType.batch) length.writeUInt32LE(payload.length);
-    yield length;
-    if (type === EntryType.batch) yield payload;
+/** Returns one chunk, because each costs its reader a promise. */
+export function encodeEntries(entries: readonly Entry[]): [Buffer] {
+  const batches = entries.map(({ type, payload }) => (type === EntryType.batch ? payload : NO_BATCH));
+  const bytes = Buffer.allocUnsafeSlow(batches.reduce((sum, { length }) => sum + LENGTH_BYTES + length, 0));
+  let at = 0;
+  for (const batch of batches) {
+    bytes.set(batch, bytes.writeUInt32LE(batch.length, at));
+    at += LENGTH_BYTES + batch.length;
   }
+  return [bytes];
 }
 
 /** Returns the time of the last batch as Unix time in ms; 0 if there is none. */

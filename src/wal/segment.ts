@@ -135,9 +135,15 @@ export async function readHead(
   return { name, head };
 }
 
+/** How far one read goes beyond the record that it is for. */
+const READ_BYTES = 512 * 1024;
+
 /**
  * Reads entries through a separate descriptor, which stays valid if compaction removes the segment meanwhile.
  * Throws `WAL_CORRUPT` if a record has changed on disk.
+ *
+ * With its padding, a small batch takes many times its size. So the file is read in steps, and only the
+ * records stay in memory: a buffer for the whole range would start a full garbage collection.
  */
 export async function readEntries(
   storage: Storage,
@@ -145,15 +151,31 @@ export async function readEntries(
   { segment, from, records }: EntryRange,
 ): Promise<Entry[]> {
   const path = join(directory, segment.name);
-  const base = records[0]?.offset ?? 0;
-  const bytes = await withFile(storage, path, 'read', (file) =>
-    readExactly(file, base, records.at(-1)?.end ?? base),
+  const rangeEnd = records.at(-1)?.end ?? 0;
+  const recordBytes = records.reduce((sum, { offset, end }) => sum + end - offset, 0);
+  const bytes = Buffer.allocUnsafeSlow(
+    Math.min(recordBytes + READ_BYTES, rangeEnd - (records[0]?.offset ?? 0)),
   );
-  return records.map(({ offset }, at) => {
-    const record = decodeRecord(bytes, offset - base, segment.sequence, base);
-    if (record?.kind !== RecordKind.entry || record.index !== from + at)
-      throw corrupt(path, offset, 'a record changed after it was written', `entry ${from + at}`);
-    return { index: record.index, term: record.term, type: record.type, payload: record.payload };
+  return withFile(storage, path, 'read', async (file) => {
+    const entries: Entry[] = [];
+    // The records so far fill `bytes` up to `used`. Behind them is the file up to `readEnd`, moved by
+    // `shift`.
+    let [used, readEnd, shift] = [0, 0, 0];
+    for (const { offset, end } of records) {
+      if (end > readEnd) {
+        readEnd = Math.min(rangeEnd, end + READ_BYTES);
+        shift = offset - used;
+        await readExactly(file, offset, readEnd, bytes.subarray(used, readEnd - shift));
+      }
+      bytes.copyWithin(used, offset - shift, end - shift);
+      const index = from + entries.length;
+      const record = decodeRecord(bytes, used, segment.sequence, offset - used);
+      if (record?.kind !== RecordKind.entry || record.index !== index)
+        throw corrupt(path, offset, 'a record changed after it was written', `entry ${index}`);
+      entries.push({ index: record.index, term: record.term, type: record.type, payload: record.payload });
+      used += end - offset;
+    }
+    return entries;
   });
 }
 

@@ -426,6 +426,16 @@ describe('read', () => {
     expect(await indexes(5, 4, 1e6)).toEqual([]);
   });
 
+  test('returns small and large entries of many batches, and keeps none of their padding', async () => {
+    const { wal } = await opened({ segmentBytes: 16 * 2 ** 20 });
+    const written = batch(2, 4000).map(({ index }) => entry(index, 1, index === 2000 ? 600_000 : index % 50));
+    for (const one of written) await wal.append(plain([one]));
+    const read = await wal.read(asIndex(2), asIndex(4000), 1e7);
+    const asText = ({ index, payload }: Entry) => `${index} ${Buffer.from(payload).toString('hex')}`;
+    expect(read.map(asText)).toEqual(written.map(asText));
+    expect(read[0]?.payload.buffer.byteLength).toBeLessThan(1.5e6);
+  });
+
   test('never returns truncated entries during a concurrent truncation (scenario 22)', async () => {
     const { wal } = await opened();
     await wal.append(plain(batch(2, 20)));
