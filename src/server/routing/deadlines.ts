@@ -97,7 +97,7 @@ export class Deadlines {
       if (outcomes.length > 0) return outcomes;
       const expiredAt = this.#clock.monotonic();
       retryExtendedUntil = expiredAt + 2 * (expiredAt - now);
-    } else await this.#readClock(leader, signal);
+    } else await this.readClock(leader, signal);
     if (this.#reading?.leader === leader) throw new ExpiredRpcError(retryExtendedUntil);
     throw new RpcError(`${leader} has not confirmed that it is the leader`, false);
   }
@@ -111,12 +111,14 @@ export class Deadlines {
 
   /** Reads the clock of a new leader in advance. */
   prepare(leader: NodeId, term: number): void {
-    if (this.#reading?.term !== term) void this.#readClock(leader, AbortSignal.timeout(TRANSIT_MS_MAX));
+    if (this.#reading?.term !== term) void this.readClock(leader, AbortSignal.timeout(TRANSIT_MS_MAX));
   }
 
-  /** Never rejects. After a failure, the next RPC with writes tries again. */
-  async #readClock(leader: NodeId, signal: AbortSignal): Promise<void> {
-    await this.#exchange(leader, encodeRequest(NO_TERM, 0, NOTHING), signal).catch(() => {});
+  /** Resolves to whether the node has responded. After a failure, the next RPC with writes tries again. */
+  async readClock(leader: NodeId, signal: AbortSignal): Promise<boolean> {
+    return (
+      (await this.#exchange(leader, encodeRequest(NO_TERM, 0, NOTHING), signal).catch(() => null)) !== null
+    );
   }
 
   async #exchange(leader: NodeId, request: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {

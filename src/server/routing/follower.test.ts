@@ -18,6 +18,7 @@ import {
   type Sender,
   type ForwardedOutcome,
 } from './codec.ts';
+import { DeadlineChecker, Deadlines } from './deadlines.ts';
 import { runForwarded } from './leader.ts';
 import { Forwarder, type ForwarderOptions, OVERDUE_MS, RPCS_MAX } from './follower.ts';
 import { OLD_LEADER_MAX } from './queued-group.ts';
@@ -130,6 +131,27 @@ async function submit(...requests: readonly Request[]): Promise<void> {
     forwarder.submit(((request.client as RecordingClient).group ??= newGroup()).add([request]));
   await turn();
 }
+
+test('writes overtake an overdue RPC only after the leader has responded to a ping', async () => {
+  const deadlines = new Deadlines(options.clock, options.ask, () => {});
+  const checker = new DeadlineChecker(options.clock);
+  forwarder = new Forwarder({ ...options, deadlines });
+  const respondToPing = async () => {
+    const { body, respond } = rpcs.pop()!;
+    respond(await checker.respond({ leading: true, term: 1 }, body, () => expect.unreachable()));
+    await turn();
+  };
+  const writes = () => rpcs.filter(({ body }) => Buffer.from(body).includes('counter')).length;
+  deadlines.prepare(leader1.id, 1);
+  await respondToPing();
+  for (let round = 0; round < 5; round++) {
+    await submit(command('INCR counter', new RecordingClient()));
+    await pass(2 * OVERDUE_MS);
+  }
+  expect([writes(), rpcs.length]).toEqual([1, 2]);
+  await respondToPing();
+  expect(writes()).toBe(2);
+});
 
 describe('requests that may be slow', () => {
   const SLOW = 'SUNIONSTORE all a b';

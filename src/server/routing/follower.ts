@@ -96,6 +96,7 @@ interface InFlightRpc {
   /** When the target node stopped being the known leader; `null` while it still is. */
   replacedAt: number | null;
   isWithdrawn: boolean;
+  isPinging: boolean;
   /** Set by the response. */
   notice: CommitNotice | null;
 }
@@ -135,6 +136,8 @@ export class Forwarder implements GroupRoute {
   #turns = 0;
   /** When the leader last accepted a whole RPC. */
   #acceptedAt = -Infinity;
+  /** When the leader last responded to a ping. */
+  #respondedAt = -Infinity;
   /** The fastest RPC to the latest leader. */
   #fastest: { readonly leader: NodeId; readonly ms: number } | null = null;
   readonly #flushSoon: () => void;
@@ -184,7 +187,7 @@ export class Forwarder implements GroupRoute {
     if (queued.isSent) return;
     const level = this.#levelOf(queued);
     level.queue.add(queued);
-    if (this.#nextRpcAt(level, now) !== Infinity) this.#flushSoon();
+    if (this.#nextRpcAt(level) !== Infinity) this.#flushSoon();
   }
 
   /** Completes all requests now. Queued requests are rejected; the outcome of writes in flight is unknown. */
@@ -217,16 +220,13 @@ export class Forwarder implements GroupRoute {
   }
 
   /** Returns Infinity if the level's next RPC has to wait for a response. */
-  #nextRpcAt(level: Level, now: number): number {
+  #nextRpcAt(level: Level): number {
     const { rpcs, rpcsMax, sentAt } = level;
     if (rpcs === 0) return -Infinity;
     if (rpcs === rpcsMax) return Infinity;
     const ms = this.#fastest?.ms ?? 0;
     if (ms > OVERLAP_MS_MIN) return sentAt + Math.max(OVERLAP_MS_MIN, ms / rpcsMax);
-    const overdueAt = sentAt + ms + OVERDUE_MS;
-    // At the first level that is rare, as when a push waits for a probe, so the periodic check replaces a
-    // timer.
-    return level === this.#levels[0] && now < overdueAt ? Infinity : overdueAt;
+    return level === this.#levels[0] && this.#respondedAt <= sentAt ? Infinity : sentAt + ms + OVERDUE_MS;
   }
 
   /** Sends the queued groups to the leader, which may be this node. */
@@ -240,14 +240,14 @@ export class Forwarder implements GroupRoute {
     for (const level of this.#levels) {
       if (level.queue.size === 0) continue;
       const now = clock.monotonic();
-      if (this.#nextRpcAt(level, now) <= now) {
+      if (this.#nextRpcAt(level) <= now) {
         if (level.cohort?.isAwaited(level.queue.size, now) === true) {
           this.#flushSoon();
           continue;
         }
         void this.#forward(leader, level);
       }
-      if (level.queue.size > 0 && this.#nextRpcAt(level, now) !== Infinity) this.#flushLater();
+      if (level.queue.size > 0 && this.#nextRpcAt(level) !== Infinity) this.#flushLater();
     }
   };
 
@@ -313,6 +313,7 @@ export class Forwarder implements GroupRoute {
       controller: new AbortController(),
       replacedAt: null,
       isWithdrawn: false,
+      isPinging: false,
       notice: null,
     };
     level.rpcs++;
@@ -421,10 +422,24 @@ export class Forwarder implements GroupRoute {
       else if (!rpc.isWithdrawn && rpc.requests.some((request) => isAbandonedWrite(request, 'forward'))) {
         rpc.isWithdrawn = true;
         this.#options.deadlines?.withdraw(rpc.leader, rpc.controller.signal);
-      }
+      } else if (!rpc.isPinging && now - rpc.at > OVERDUE_MS) void this.#ping(rpc);
       this.#checkLater();
     }
     this.#flush();
+  }
+
+  /**
+   * An RPC of the first level is overdue if a push waits for a probe, but also if the leader is frozen. Each
+   * further write would then get an unknown outcome, so the next RPC needs a response from the leader.
+   */
+  async #ping(rpc: InFlightRpc): Promise<void> {
+    const { target, deadlines, clock } = this.#options;
+    if (this.#levels[0]?.queue.size === 0 || target.format() < FORMAT_OF.forwardingDeadlines) return;
+    rpc.isPinging = true;
+    if ((await deadlines?.readClock(rpc.leader, rpc.controller.signal)) !== true) return;
+    rpc.isPinging = false;
+    this.#respondedAt = clock.monotonic();
+    this.#flushSoon();
   }
 
   #timeOut({ controller, requests }: InFlightRpc): void {
