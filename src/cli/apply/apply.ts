@@ -143,11 +143,12 @@ async function act(run: PlannedRun): Promise<void> {
     await restoreCopy(await chooseCopy(nodes, clusterIdIn(flags), until), until);
   await rollout.finish();
   const keptVoters = await members.removeSurplus();
+  // A setting may need the new cluster version.
+  if (flags.finalize) await finalize(cluster.target, false, {});
   // The folder is newer than a backup, and applications have its passwords.
   if (flags.restore !== undefined)
     await resolve(cluster, (await cluster.differences())?.filter(({ change }) => change !== 'removal') ?? []);
   const left = await applyDifferences(cluster, facts.differences ?? [], consent);
-  if (flags.finalize) await finalize(cluster.target, false, {});
 
   const sentences = (...rows: (readonly [boolean, string])[]): string[] =>
     rows.flatMap(([applies, text]) => (applies ? text : []));

@@ -92,7 +92,8 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     await operator.follow('upgrading', 'Go back', 3);
     await expectRelease('0.7.0');
     expect(await operator.type(upgrade)).toContain('run kvorum apply --finalize');
-    await operator.type(finalize);
+    operator.edit('kvorum.conf', (text) => `${text}read-lease 100ms\n`);
+    expect(await operator.type(finalize)).toMatch(/Done: .*read-lease/);
     await operator.updateClients();
     await expectRelease(VERSION);
     await expectRejected('kvorum apply --release 0.7.0', 'is finalized');
