@@ -8,7 +8,7 @@
  *
  * Options: --runs N (10), --how kill|freeze (both), --writers N (8), --json; --syncs 0,60,250 and
  * --round-trips 0,200 (both 0): measure with each sync and each round trip between nodes slowed down by this
- * many ms.
+ * many ms; --lease TIME: with this read-lease.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -24,6 +24,7 @@ const { values: options } = parseArgs({
     how: { type: 'string', default: 'kill,freeze' },
     syncs: { type: 'string', default: '0' },
     'round-trips': { type: 'string', default: '0' },
+    lease: { type: 'string' },
     json: { type: 'boolean', default: false },
   },
 });
@@ -162,6 +163,10 @@ const results: Result[] = [];
 for (const roundTripMs of numbers(options['round-trips'])) {
   for (const syncMs of numbers(options.syncs)) {
     const nodes = await startKvorum(3, freshFolder('failover'), { syncMs, roundTripMs });
+    if (options.lease !== undefined) {
+      const reply = await call<string>(await settled(nodes), 'CONFIG', 'SET', 'read-lease', options.lease);
+      if (reply !== 'OK') throw new Error(`--lease: ${reply}`);
+    }
     for (const how of hows) {
       const ms: number[] = [];
       for (let run = 1; run <= runs; run += 1) {

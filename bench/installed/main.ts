@@ -64,6 +64,7 @@ const rows = matching<Row>(
     ...[{}, { clients: 1 }, { pipeline: 16 }].flatMap((shape) => rowsOf('HAProxy', shape)),
     ...[500, 2000].flatMap((perSecond) => rowsOf('HAProxy').map((row) => ({ ...row, perSecond }))),
     ...rowsOf('leader'),
+    { route: 'leader', workload: workloadOf('GET', { keys, clients: 1 }) },
     ...rowsOf('follower'),
     { route: 'HAProxy', workload: workloadOf('SET', { keys: Math.ceil(keys / 10) }), isCold: true },
   ],
