@@ -104,9 +104,17 @@ test.each(['a transfer', 'a restart'])(
       configure(trio, 0, 'b');
       return trio.values('b');
     };
-    expect([valuesAfter(109), reads(trio, { name: 'b' }), valuesAfter(2)]).toEqual([[], false, ['x']]);
+    expect([valuesAfter(119), reads(trio, { name: 'b' }), valuesAfter(2)]).toEqual([[], false, ['x']]);
   },
 );
+
+test("a follower's read outlasts the wait of a new leader", () => {
+  const trio = withLease(2 * ELECTION_MS);
+  trio.feed('a', { type: 'transfer', to: asNodeId('b') });
+  expect(reads(trio, { name: 'c' })).toBe(false);
+  trio.pass(3 * ELECTION_MS);
+  expect([trio.reported('c', 'readFailed').length, trio.reported('c', 'readReady').length]).toEqual([0, 1]);
+});
 
 test('a change of the voters keeps the lease', () => {
   const trio = withLease();

@@ -17,8 +17,11 @@
  */
 import type { Leader, Node } from './state.ts';
 
-/** The clock of one member may run this much faster than that of another. */
-export const CLOCK_DRIFT_MAX: number = 0.1;
+/**
+ * The clock of one member may run this much faster than that of another. By default, chrony corrects a clock
+ * at up to a twelfth of its speed, the monotonic one included, so two may differ by 18 %.
+ */
+export const CLOCK_DRIFT_MAX: number = 0.2;
 /** A read starts a round when this fraction of the lease has passed. */
 const RENEWAL_SHARE = 1 / 2;
 
@@ -40,10 +43,15 @@ export function leaseStateOf({ role, log, commitIndex }: Node, now: number, wall
   return ageMs < leaseMs * RENEWAL_SHARE ? 'valid' : 'expiring';
 }
 
+/** How long a new leader commits nothing. */
+export function leaseWaitMs({ log }: Node): number {
+  return (log.configuration.readLeaseMs ?? 0) * (1 + CLOCK_DRIFT_MAX);
+}
+
 /** Call when the node has won. Returns when all leases of earlier leaders have ended; `null` without any. */
-export function endOfEarlierLeases({ log, now }: Node): number | null {
-  const { readLeaseMs = 0 } = log.configuration;
-  return readLeaseMs === 0 ? null : now + readLeaseMs * (1 + CLOCK_DRIFT_MAX);
+export function endOfEarlierLeases(node: Node): number | null {
+  const waitMs = leaseWaitMs(node);
+  return waitMs === 0 ? null : node.now + waitMs;
 }
 
 /** Returns true once: when the leader may begin to commit. */

@@ -13,7 +13,7 @@
  */
 import { quorumValue } from './configuration.ts';
 import { broadcastOrDefer, exemptFromDeferral } from './deferral.ts';
-import { leaseStateOf } from './read-lease.ts';
+import { leaseStateOf, leaseWaitMs } from './read-lease.ts';
 import { commitTo } from './replication.ts';
 import { type ConfirmedRead, type Leader, type Node, type PendingRead, send } from './state.ts';
 import { asIndex, type Index, type NodeId, type ReadIndexReply, type Rejection } from './types.ts';
@@ -29,7 +29,7 @@ export function onRead(node: Node, id: number, mayUseLease: boolean): void {
     node.effects.push({ type: 'readFailed', ids: [id], reason: node.leader === null ? 'notLeader' : 'busy' });
   } else {
     const number = node.nextForwardedRead++;
-    node.forwardedReads.set(number, { id, deadline: node.now + node.options.electionMs });
+    node.forwardedReads.set(number, { id, deadline: node.now + node.options.electionMs + leaseWaitMs(node) });
     send(node, node.leader, { type: 'readIndexRequest', term: node.term, id: number });
   }
 }

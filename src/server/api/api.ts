@@ -125,7 +125,7 @@ export class Api {
       longResponses,
       memory: this.#memory,
       lockRequests: { waiting: 0, max: this.#lockRequestsMax },
-      streams: new Streams(keys, () => upToDate(engine), longResponses),
+      streams: new Streams(keys, () => upToDate(engine, 'lease'), longResponses),
     };
     return history;
   }

@@ -43,6 +43,7 @@ import { isLimitError, LAZY_SCHEMAS, strictObject } from '../validation.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { abilitiesAt, missingCapability } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
+import { awaitReadRound } from '../engine/read-round.ts';
 import type { ClusterView } from '../engine/status-view.ts';
 import type { NodeStatus, Stuck } from '../status.ts';
 import { ID_PATTERN } from './bootstrap.ts';
@@ -403,7 +404,7 @@ async function correctAddresses(driver: Driver, ownUrl: string): Promise<void> {
     const member = { id, clusterId };
     if (url === undefined || url === logged || (await isAt(logged, member)) || !(await isAt(url, member)))
       continue;
-    await withTimeout(driver.changeMembership({ type: 'setUrl', id, url }));
+    await withTimeout(commitChange(driver, { type: 'setUrl', id, url }));
   }
 }
 
@@ -468,7 +469,15 @@ async function nodeAt(url: string): Promise<RemoteStatus | null> {
 }
 
 async function decide(driver: Driver, change: MembershipChange): Promise<NodeResponse> {
-  return responseOf(driver, await withTimeout(driver.changeMembership(change)));
+  return responseOf(driver, await withTimeout(commitChange(driver, change)));
+}
+
+/** A new leader accepts no change before its first commit, which a ReadIndex round waits for. */
+async function commitChange(driver: Driver, change: MembershipChange): Promise<MembershipOutcome> {
+  const outcome = await driver.changeMembership(change);
+  if (outcome.ok || outcome.reason !== 'notReady') return outcome;
+  await awaitReadRound(driver);
+  return driver.changeMembership(change);
 }
 
 function responseOf(driver: Driver, outcome: MembershipOutcome): NodeResponse {

@@ -133,7 +133,7 @@ function leaseMs(text: string): ReturnType<Setting['parse']> {
   const ms = Number(digits) * (unit === 's' ? 1000 : 1);
   return ms <= READ_LEASE_MS_MAX
     ? { value: String(ms) }
-    : { problem: `argument must be 0, or a time such as 100ms of at most ${READ_LEASE_MS_MAX}ms` };
+    : { problem: `argument must be whole milliseconds from 0 (off) to ${READ_LEASE_MS_MAX}, such as 100ms` };
 }
 
 /** The value of a setting that has not been changed, in a cluster of this version. */

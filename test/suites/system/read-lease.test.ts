@@ -95,6 +95,18 @@ describe('on the installed cluster', () => {
     expect(await roundsOfGet()).toBe(1);
     await awaitLease(cluster, undefined);
   });
+
+  test('a former leader can be removed while its successor waits for the lease', async () => {
+    const [former, successor] = [await cluster.leader(), await cluster.follower()];
+    await call(former, 'CONFIG', 'SET', 'read-lease', '1s');
+    await awaitLease(cluster, 1000);
+    await request(former, 'POST /v1/cluster/transfer', { to: successor.id });
+    await until(
+      'the election',
+      async () => (await jsonOf<{ role: string }>(request(successor, 'GET /v1/status')))?.role === 'leader',
+    );
+    expect((await request(successor, `DELETE /v1/cluster/members/${former.id}`)).status).toBe(200);
+  });
 });
 
 test('reads of another shard use its lease, and reads across shards a round', async () => {
