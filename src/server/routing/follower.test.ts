@@ -153,6 +153,19 @@ test('writes overtake an overdue RPC only after the leader has responded to a pi
   expect(writes()).toBe(2);
 });
 
+test('requests for a new leader do not wait for the RPC to a frozen one', async () => {
+  await submit(command('INCR counter'));
+  const frozen = rpcs.pop()!;
+  known = leader2;
+  for (let round = 0; round < 3; round++) {
+    await submit(command('GET a', new RecordingClient()));
+    await pass(2 * OVERDUE_MS);
+    expect(rpcs.map(({ to }) => to)).toEqual([leader2.id]);
+    await run();
+  }
+  expect(frozen.signal.aborted).toBe(false);
+});
+
 describe('requests that may be slow', () => {
   const SLOW = 'SUNIONSTORE all a b';
   const pipeline = (length: number, from = client): Request[] =>

@@ -96,7 +96,7 @@ interface InFlightRpc {
   /** When the target node stopped being the known leader; `null` while it still is. */
   replacedAt: number | null;
   isWithdrawn: boolean;
-  isPinging: boolean;
+  ping: 'none' | 'sent' | 'responded';
   /** Set by the response. */
   notice: CommitNotice | null;
 }
@@ -109,6 +109,8 @@ interface Level {
   rpcs: number;
   /** When the last RPC was sent. */
   sentAt: number;
+  /** That RPC, while it is in flight. */
+  last: InFlightRpc | null;
 }
 
 export interface ForwarderOptions {
@@ -136,8 +138,6 @@ export class Forwarder implements GroupRoute {
   #turns = 0;
   /** When the leader last accepted a whole RPC. */
   #acceptedAt = -Infinity;
-  /** When the leader last responded to a ping. */
-  #respondedAt = -Infinity;
   /** The fastest RPC to the latest leader. */
   #fastest: { readonly leader: NodeId; readonly ms: number } | null = null;
   readonly #flushSoon: () => void;
@@ -153,6 +153,7 @@ export class Forwarder implements GroupRoute {
       rpcsMax,
       rpcs: 0,
       sentAt: 0,
+      last: null,
     }));
     this.#flushSoon = coalesced(options.clock, this.#flush);
     this.#flushLater = coalesced(options.clock, this.#flush, OVERLAP_MS_MIN);
@@ -226,7 +227,16 @@ export class Forwarder implements GroupRoute {
     if (rpcs === rpcsMax) return Infinity;
     const ms = this.#fastest?.ms ?? 0;
     if (ms > OVERLAP_MS_MIN) return sentAt + Math.max(OVERLAP_MS_MIN, ms / rpcsMax);
-    return level === this.#levels[0] && this.#respondedAt <= sentAt ? Infinity : sentAt + ms + OVERDUE_MS;
+    return this.#needsPing(level) ? Infinity : sentAt + ms + OVERDUE_MS;
+  }
+
+  /**
+   * An RPC of the first level is overdue if a push waits for a probe, but also if the leader is frozen. Each
+   * further write would then get an unknown outcome, so the next RPC needs a response, or another leader.
+   */
+  #needsPing(level: Level): boolean {
+    const { last } = level;
+    return level === this.#levels[0] && last?.replacedAt === null && last.ping !== 'responded';
   }
 
   /** Sends the queued groups to the leader, which may be this node. */
@@ -313,10 +323,11 @@ export class Forwarder implements GroupRoute {
       controller: new AbortController(),
       replacedAt: null,
       isWithdrawn: false,
-      isPinging: false,
+      ping: 'none',
       notice: null,
     };
     level.rpcs++;
+    level.last = rpc;
     this.#inFlight.add(rpc);
     this.#checkLater();
     let hasExpired = false;
@@ -328,6 +339,7 @@ export class Forwarder implements GroupRoute {
       return outcomesWithoutResponse(requests, error);
     });
     level.rpcs--;
+    if (level.last === rpc) level.last = null;
     this.#inFlight.delete(rpc);
     const now = clock.monotonic();
     if (outcomes.length > 0 && !outcomes.includes(NOT_LEADER) && !outcomes.includes(UNKNOWN))
@@ -422,23 +434,20 @@ export class Forwarder implements GroupRoute {
       else if (!rpc.isWithdrawn && rpc.requests.some((request) => isAbandonedWrite(request, 'forward'))) {
         rpc.isWithdrawn = true;
         this.#options.deadlines?.withdraw(rpc.leader, rpc.controller.signal);
-      } else if (!rpc.isPinging && now - rpc.at > OVERDUE_MS) void this.#ping(rpc);
+      }
       this.#checkLater();
     }
+    for (const level of this.#levels)
+      if (level.queue.size > 0 && this.#needsPing(level) && now - level.sentAt > OVERDUE_MS)
+        void this.#ping(level.last);
     this.#flush();
   }
 
-  /**
-   * An RPC of the first level is overdue if a push waits for a probe, but also if the leader is frozen. Each
-   * further write would then get an unknown outcome, so the next RPC needs a response from the leader.
-   */
-  async #ping(rpc: InFlightRpc): Promise<void> {
-    const { target, deadlines, clock } = this.#options;
-    if (this.#levels[0]?.queue.size === 0 || target.format() < FORMAT_OF.forwardingDeadlines) return;
-    rpc.isPinging = true;
-    if ((await deadlines?.readClock(rpc.leader, rpc.controller.signal)) !== true) return;
-    rpc.isPinging = false;
-    this.#respondedAt = clock.monotonic();
+  async #ping(rpc: InFlightRpc | null): Promise<void> {
+    const { target, deadlines } = this.#options;
+    if (rpc?.ping !== 'none' || target.format() < FORMAT_OF.forwardingDeadlines) return;
+    rpc.ping = 'sent';
+    rpc.ping = (await deadlines?.readClock(rpc.leader, rpc.controller.signal)) ? 'responded' : 'none';
     this.#flushSoon();
   }
 
