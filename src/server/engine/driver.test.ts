@@ -1,4 +1,4 @@
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { pino } from 'pino';
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { BUSY_MS } from '../../raft/busy.ts';
@@ -641,6 +641,21 @@ test('a cluster keeps its version until the upgrade is finalized and all members
   await written(driver, () => driver.status().clusterVersion === FORMAT_MAX);
   expect(await finalized).toEqual({ ok: true });
   expect(driver.status().upgrade).toBeNull();
+  await driver.stop();
+});
+
+test('a shard that has copied read-lease uses it only once its upgrade is finalized', async () => {
+  store.meta.set('settings', 'read-lease', '100');
+  overrides = { heartbeatMs: 10 };
+  const driver = await leading();
+  const leaseMs = () => driver.view.cluster().configuration.readLeaseMs;
+  await expect.poll(() => driver.status().upgrade).toEqual({ to: FORMAT_MAX, waitsFor: [] });
+  // A tick would copy the setting.
+  await setTimeout(50);
+  expect(leaseMs()).toBeUndefined();
+  void driver.finalizeUpgrade();
+  await written(driver, () => leaseMs() === 100 && !driver.view.cluster().changing);
+  expect(driver.status().clusterVersion).toBe(FORMAT_MAX);
   await driver.stop();
 });
 

@@ -125,8 +125,7 @@ export class Driver implements Engine {
   /** How far the last snapshot allows the log to be compacted, if it was taken after the stop. */
   #finalCompactTo: Index | null = null;
   #diskBusy = false;
-  /** The applied setting. Raft's configuration follows it at the next tick. */
-  #readLeaseMs = 0;
+  #readLeaseSetting = 0;
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
   /** Functions that cancel the timers. */
   #timers: (() => void)[] = [];
@@ -220,7 +219,7 @@ export class Driver implements Engine {
     this.blocked = new BlockedClients({ store, clock, events: this.events });
     this.activity = new Activity(clock, logger);
     this.events.watchSettings(() => this.activity.configure((name) => Number(store.setting(name))));
-    this.events.watchSettings(() => (this.#readLeaseMs = Number(store.setting(READ_LEASE_SETTING))));
+    this.events.watchSettings(() => (this.#readLeaseSetting = Number(store.setting(READ_LEASE_SETTING))));
     this.#requests = new Requests({
       store,
       clock,
@@ -646,6 +645,14 @@ export class Driver implements Engine {
 
   get slotWaits(): Engine['slotWaits'] {
     return this.#requests.slotWaits;
+  }
+
+  /**
+   * Raft's configuration follows this at the next tick. A shard copies the setting before its own upgrade is
+   * finalized, when a member of an older release could still be elected, and would not wait for the lease.
+   */
+  get #readLeaseMs(): number {
+    return this.store.format < FORMAT_OF.readLease ? 0 : this.#readLeaseSetting;
   }
 
   whenFresh(run: () => void): void {
