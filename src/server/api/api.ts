@@ -139,7 +139,7 @@ export class Api {
       request.query = queryOf(request);
       next();
     });
-    for (const { serve, numberArguments = false, audit, ...route } of routes)
+    for (const { serve, numberArguments = false, proof = 'lease', audit, ...route } of routes)
       scope.route({
         ...route,
         bodyLimit: options.maxRequestBytes,
@@ -151,8 +151,8 @@ export class Api {
             return serve(caller, this.#services);
           };
           if (route.method !== 'GET' && route.method !== 'HEAD')
-            return serveInEngine(options, request, reply, serveCaller);
-          const caller = await callerOf(options, request, reply, !allowsStale({ request }));
+            return serveInEngine(options, request, reply, proof, serveCaller);
+          const caller = await callerOf(options, request, reply, allowsStale({ request }) ? null : proof);
           return caller === null ? reply : serveCaller(caller);
         },
       });

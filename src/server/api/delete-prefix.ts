@@ -36,6 +36,7 @@ export const deletePrefixRoute: Route = {
   method: 'DELETE',
   url: '/v1/kv',
   audit: { kind: 'flush', hasSteps: true },
+  proof: 'round',
   schema: {
     operationId: 'deleteKeys',
     summary: 'Delete all keys with a prefix',
@@ -129,7 +130,7 @@ class PrefixDeletion {
     const { database, request } = this.#caller;
     const bounds = { prefix: this.#prefix, gte, lt: undefined, lte: undefined };
     const size = { limit: STEP_KEYS, bytes: STEP_BYTES, values: false };
-    const rpc = { type: 'page', database, isStale: false, ...bounds, ...size } as const;
+    const rpc = { type: 'page', database, isStale: false, needsRound: true, ...bounds, ...size } as const;
     for (;;) {
       if (request.socket.destroyed) throw new HttpError(503, 'failed', 'the client has disconnected');
       const owners = KeyOwners.of(this.#caller);

@@ -23,7 +23,7 @@ export async function handleKeyRpc(
   services: ApiServices,
   rpc: KeyRpcRequest,
 ): Promise<KeyRpcResponse> {
-  if (!rpc.isStale) await readIndexRound(shards.node, 'lease');
+  if (!rpc.isStale) await readIndexRound(shards.node, rpc.needsRound ? 'round' : 'lease');
   try {
     return await handleRpc(shards, services, rpc);
   } catch (error) {

@@ -4,6 +4,7 @@ import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import type { Engine } from '../engine/engine.ts';
+import type { Proof } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { type Caller, checkPermissions } from '../http/admission.ts';
 import type { RouteAudit } from '../http/audit.ts';
@@ -27,6 +28,8 @@ export interface Route {
   readonly schema: FastifySchema;
   /** Whether the body holds commands, whose arguments may be numbers. */
   readonly numberArguments?: boolean;
+  /** `round` for a write that depends on what this node reads. The default is `lease`. */
+  readonly proof?: Proof;
   readonly audit?: RouteAudit;
   readonly onSend?: onSendHookHandler;
   /**

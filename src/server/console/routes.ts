@@ -219,7 +219,7 @@ async function admit(
   const { driver } = running;
   // Users may just have changed on another node. A follower that lags must still show its status immediately.
   if (shows === 'node' && driver.status().leader !== null) await upToDate(driver);
-  const caller = await callerOf(options, request, reply, shows === 'data');
+  const caller = await callerOf(options, request, reply, shows === 'data' ? 'lease' : null);
   if (caller === null) return null;
   // An entry that is not applied yet may set a password for a user that has none here. Without TLS the status
   // is public anyway.

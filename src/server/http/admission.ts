@@ -10,6 +10,7 @@ import { PROXY_MODE, type Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Engine } from '../engine/engine.ts';
 import { upToDate } from '../engine/read-round.ts';
+import type { Proof } from '../engine/request.ts';
 import { noDatabasesAt, clusterDown, ERRORS } from '../errors.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
@@ -101,18 +102,19 @@ export function rejectUnauthenticated({
 
 /**
  * Returns the caller with its current permissions, because the body may have taken long to arrive; `null`
- * after rejecting the request. `fresh`: waits for a ReadIndex round first.
+ * after rejecting the request. `proof`: the node first catches up with the leader, unless it is null.
  */
 export async function callerOf(
   { users, tls, target, waiting }: UserRouteOptions,
   request: FastifyRequest,
   reply: FastifyReply,
-  fresh: boolean,
+  proof: Proof | null,
 ): Promise<Caller | null> {
   const node = target();
   if (node === null) throw new HttpError(503, 'CLUSTERDOWN', waiting());
   const { engine } = node;
-  if (fresh && !(await upToDate(engine, 'lease'))) rejectHttpRequest(node, clusterDown(engine.status()));
+  if (proof !== null && !(await upToDate(engine, proof)))
+    rejectHttpRequest(node, clusterDown(engine.status()));
   const user = await admitted(users, request, reply, tls?.userOf(request.socket));
   return user === null ? null : { ...node, request, reply, users, user, database: databaseOf(request, node) };
 }
@@ -129,19 +131,20 @@ export async function serveInEngine(
   options: UserRouteOptions,
   request: FastifyRequest,
   reply: FastifyReply,
+  proof: Proof,
   serve: (caller: Caller) => Promise<unknown>,
 ): Promise<unknown> {
   const node = options.target();
   if (node?.router.route([], false, PROXY_MODE) === 'read') {
     const provisionalAt = options.users.changes;
-    const caller = await callerOf(options, request, reply, false);
+    const caller = await callerOf(options, request, reply, null);
     try {
       return caller === null ? reply : await serve({ ...caller, provisionalAt });
     } catch (error) {
       if (!(error instanceof Unconfirmed)) throw error;
     }
   }
-  const caller = await callerOf(options, request, reply, true);
+  const caller = await callerOf(options, request, reply, proof);
   return caller === null ? reply : serve(caller);
 }
 

@@ -48,9 +48,9 @@ export function addCommandEndpoint(app: FastifyInstance, options: UserRouteOptio
         return { result: await run(caller, command, args) };
       };
       if (typeof command !== 'string' && command.kind === 'data')
-        return serveInEngine(options, request, reply, serve);
-      const needsRound = typeof command !== 'string' && command.kind !== 'pure';
-      const caller = await callerOf(options, request, reply, needsRound);
+        return serveInEngine(options, request, reply, 'lease', serve);
+      const readsState = typeof command !== 'string' && command.kind !== 'pure';
+      const caller = await callerOf(options, request, reply, readsState ? 'lease' : null);
       return caller === null ? reply : serve(caller);
     });
     done();

@@ -75,6 +75,8 @@ interface Read {
   readonly database: number;
   /** Skips the ReadIndex round, so the result may be stale. */
   readonly isStale: boolean;
+  /** For a write that depends on the result, which must not rely on a read lease. */
+  readonly needsRound?: true;
   /** Limits the size of a key or a page. Nodes of releases before 0.6 omit and ignore it. */
   readonly bytesMax?: number;
 }

@@ -66,16 +66,17 @@ describe('on the installed cluster', () => {
   });
 
   test.each([
-    ['/v1/kv/a', 0],
-    ['/v1/kv', 0],
-    ['/v1/locks', 1],
-    ['/v1/leases', 1],
-  ])('GET %s waits for %i rounds', async (path, rounds) => {
+    ['GET /v1/kv/a', 0],
+    ['GET /v1/kv', 0],
+    ['GET /v1/locks', 1],
+    ['GET /v1/leases', 1],
+    ['DELETE /v1/kv?prefix=missing', 1],
+  ])('%s waits for %i rounds', async (route, rounds) => {
     const leader = await cluster.leader();
     expect(
       await roundsOf(leader, async () =>
         expect(
-          (await request(leader, `GET ${path}`, undefined, { secret: cluster.credentials.password })).status,
+          (await request(leader, route, undefined, { secret: cluster.credentials.password })).status,
         ).toBe(200),
       ),
     ).toBe(rounds);
@@ -109,7 +110,7 @@ describe('on the installed cluster', () => {
   });
 });
 
-test('reads of another shard use its lease, and reads across shards a round', async () => {
+test('reads of another shard use its lease, and reads across shards and deletions a round', async () => {
   const sharded = await Sharded.start(2, 1, ['--proxy']);
   onTestFinished(() => sharded.stop());
   await sharded.move('8192-16383', 's2');
@@ -124,8 +125,9 @@ test('reads of another shard use its lease, and reads across shards a round', as
     () => request(proxy, 'GET /v1/kv/a'),
     () => kv.get('a'),
     () => client.call('MGET', 'a', 'b'),
+    () => request(proxy, 'DELETE /v1/kv?prefix=missing'),
   ];
   const rounds = [];
   for (const read of reads) rounds.push(await roundsOf(owner, read));
-  expect(rounds).toEqual([0, 0, 0, 1]);
+  expect(rounds).toEqual([0, 0, 0, 1, 1]);
 });
