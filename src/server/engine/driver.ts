@@ -451,6 +451,11 @@ export class Driver implements Engine {
     return role.name === 'leader' ? (role.transfer?.to ?? null) : null;
   }
 
+  get awaitsEarlierLeases(): boolean {
+    const { role } = this.#node;
+    return role.name === 'leader' && role.leaseWaitEnd !== null;
+  }
+
   /** Changes the membership. The promise may stay pending for as long as there is no quorum. */
   changeMembership(change: MembershipChange): Promise<MembershipOutcome> {
     if (this.#stopped) return Promise.resolve(STOPPED);

@@ -118,6 +118,8 @@ export interface Engine {
   transfer(to: NodeId | null): Promise<boolean>;
   /** The target of the leadership transfer in progress; otherwise `null`. */
   readonly successor: NodeId | null;
+  /** Whether this node leads, but commits nothing until the read leases of earlier leaders have ended. */
+  readonly awaitsEarlierLeases?: boolean;
   /** Milliseconds since 1970, never running backwards, never before the last entry's time. */
   now(): number;
 }

@@ -46,6 +46,7 @@ let alarms: (() => void)[];
 let known: NodeAddress | null;
 let leading: boolean;
 let successor: NodeId | null;
+let awaitsEarlierLeases: boolean;
 let own: Request[];
 let rpcs: Rpc[];
 let remote: FakeEngine;
@@ -60,6 +61,7 @@ beforeEach(() => {
   known = leader1;
   leading = false;
   successor = null;
+  awaitsEarlierLeases = false;
   own = [];
   rpcs = [];
   remote = new FakeEngine();
@@ -73,6 +75,9 @@ beforeEach(() => {
         },
         get successor() {
           return successor;
+        },
+        get awaitsEarlierLeases() {
+          return awaitsEarlierLeases;
         },
         leaderAddress: () => known,
         store: { format: FORMAT_MAX, appliedIndex: 7, databases: remote.store.databases } as StateMachine,
@@ -510,6 +515,15 @@ describe('when the leader changes', () => {
     known = leader1;
     await pass(50);
     expect(rpcs.map(({ to }) => to)).toEqual([leader1.id]);
+  });
+
+  test('requests reach the next leader if this node is replaced while it waits for read leases', async () => {
+    [leading, known, awaitsEarlierLeases] = [true, SELF, true];
+    await submit(command('SET a 1'));
+    await pass(1000);
+    [leading, known, awaitsEarlierLeases] = [false, leader1, false];
+    await pass(50);
+    expect([own.length, rpcs.map(({ to }) => to)]).toEqual([0, [leader1.id]]);
   });
 
   test('without a leader, requests wait five seconds and are then rejected', async () => {

@@ -43,7 +43,7 @@ export interface CallResult {
   text: string | null;
 }
 
-export type LocalEngine = Pick<Engine, 'leading' | 'successor' | 'store' | 'submit'>;
+export type LocalEngine = Pick<Engine, 'leading' | 'successor' | 'awaitsEarlierLeases' | 'store' | 'submit'>;
 
 /** A way to a leader. Replies come later, never within `submit`. */
 export interface GroupRoute {

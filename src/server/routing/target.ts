@@ -13,7 +13,10 @@ export interface Target {
   appliedIndex(): number;
   /** See `Engine.versionRises`. */
   versionRises?(): boolean;
-  /** Returns this node's engine if that accepts the shard's writes. */
+  /**
+   * Returns this node's engine if that runs the shard's writes now. Requests that it hands back are not
+   * forwarded again, so they must not wait there.
+   */
   localEngine?(): LocalEngine | null;
 }
 
@@ -30,6 +33,6 @@ export function ownShard(
     format: () => engine.store.format,
     appliedIndex: () => engine.store.appliedIndex,
     versionRises: () => engine.versionRises === true,
-    localEngine: () => (routeInternal(engine, true) === 'log' ? engine : null),
+    localEngine: () => (routeInternal(engine, true) === 'log' && !engine.awaitsEarlierLeases ? engine : null),
   };
 }
