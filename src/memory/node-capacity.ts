@@ -27,9 +27,9 @@ const DISTORTION_SHARE = 1 / 4;
 /** With less data than this, a blocking full collection is short enough even for a server. */
 const SHORT_PAUSE_BYTES: number = 16 * MIB;
 
-function planOf(capacity: number, hasHeadroom: boolean): MemoryPlan {
+function planOf(heap: number, capacity: number, hasHeadroom: boolean): MemoryPlan {
   return {
-    heap: heapBytes(),
+    heap,
     capacity,
     empty: EMPTY_NODE_BYTES,
     outsideFree: capacity * OUTSIDE_SHARE,
@@ -52,7 +52,7 @@ export class NodeCapacity extends HeapCapacity {
   #burst: { readonly at: number; readonly limit: number } | null = null;
 
   constructor() {
-    super(planOf(Math.floor(heapBytes() * ALIVE_MAX), false));
+    super(planOf(heapBytes(), Math.floor(heapBytes() * ALIVE_MAX), false));
   }
 
   /**
@@ -60,7 +60,7 @@ export class NodeCapacity extends HeapCapacity {
    * `haveHeadroom`: whether V8 has headroom on the others.
    */
   setMembers(smallest: number, haveHeadroom: boolean): void {
-    this.plan = planOf(smallest, HEADROOM_BYTES > 0 && haveHeadroom);
+    this.plan = planOf(this.plan.heap, smallest, HEADROOM_BYTES > 0 && haveHeadroom);
   }
 
   /**
