@@ -101,7 +101,7 @@ export class WriteBatch extends Batch {
 export interface UnappliedBatches {
   readonly retries: readonly Request[];
   readonly queued: readonly WriteBatch[];
-  readonly proposing: ReadonlyMap<number, WriteBatch>;
+  readonly proposing: Pick<PendingBatches<WriteBatch>, 'size'>;
   readonly inFlight: readonly WriteBatch[];
 }
 
@@ -125,20 +125,36 @@ export class ReadBatch extends Batch {
   onRoundEnded: ((isConfirmed: boolean) => void)[] | null = null;
 }
 
-/** Batches that wait for a response from Raft, by the id that the response carries. */
-export class PendingBatches<B extends Batch> extends Map<number, B> {
+/**
+ * The few batches that wait for a response from Raft, by the id that the response carries. A `Map` would
+ * allocate a new table in V8's old generation whenever it becomes empty, which only a full collection frees.
+ */
+export class PendingBatches<B extends Batch> {
+  readonly #ids: number[] = [];
+  readonly #batches: B[] = [];
   #nextId = 1;
+
+  get size(): number {
+    return this.#ids.length;
+  }
+
+  values(): readonly B[] {
+    return this.#batches;
+  }
 
   /** Returns the id of the batch. */
   add(batch: B): number {
-    this.set(this.#nextId, batch);
+    this.#ids.push(this.#nextId);
+    this.#batches.push(batch);
     return this.#nextId++;
   }
 
   take(id: number): B {
-    const batch = this.get(id);
+    const at = this.#ids.indexOf(id);
+    const batch = this.#batches[at];
     if (batch === undefined) throw new Error(`no batch has the id ${id}`);
-    this.delete(id);
+    this.#ids.splice(at, 1);
+    this.#batches.splice(at, 1);
     return batch;
   }
 }
