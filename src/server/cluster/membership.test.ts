@@ -16,7 +16,9 @@ import { Guard } from '../../transport/identity.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
 import { addAbilitiesRoute } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
+import { REPLIED } from '../engine/outcome.ts';
 import type { StateDigest } from '../engine/replica-check.ts';
+import type { Lane, Request } from '../engine/request.ts';
 import type { ClusterView } from '../engine/status-view.ts';
 import type { NodeStatus } from '../status.ts';
 import { addErrorHandlers } from '../http/errors.ts';
@@ -38,6 +40,7 @@ class FakeDriver {
   versionRises = false;
   leader: MemberAddress | null = null;
   outcome: MembershipOutcome | Promise<MembershipOutcome> = { ok: true };
+  outcomeAfterRound: MembershipOutcome | null = null;
   transferred = true;
   successor: string | null = null;
   voters: readonly Member[] = [member('n1'), member('n2')];
@@ -63,6 +66,11 @@ class FakeDriver {
   async changeMembership(change: MembershipChange): Promise<MembershipOutcome> {
     this.changes.push(change);
     return this.outcome;
+  }
+
+  submit(_lane: Lane, request: Request): void {
+    this.outcome = this.outcomeAfterRound ?? this.outcome;
+    request.client.complete(request, REPLIED);
   }
 
   async finalizeUpgrade(): Promise<MembershipOutcome> {
@@ -245,6 +253,13 @@ test.each<[MembershipRejection, number]>([
   node.driver.outcome = { ok: false, reason, message: 'because' };
   const response = await node.ask('DELETE', '/v1/cluster/members/n2');
   expect(response).toEqual({ status, body: { error: { code: reason, message: 'because' } } });
+});
+
+test('a new leader retries a change after its first ReadIndex round', async () => {
+  const node = await start();
+  node.driver.outcome = { ok: false, reason: 'notReady', message: 'because' };
+  node.driver.outcomeAfterRound = { ok: true };
+  expect((await node.ask('DELETE', '/v1/cluster/members/n2')).status).toBe(200);
 });
 
 test.each<['POST' | 'PATCH', string, unknown]>([
