@@ -198,7 +198,9 @@ test('the end of a partition delivers neither the RPC in flight nor the writes o
   await sleep(DELAY_MS);
   queued.write(outdated('{a}closed'));
   http.write(outdatedPut('{a}http'));
-  await sleep(2 * DELAY_MS);
+  // If the first RPCs were slow, these writes are not queued but sent in a second RPC, which is valid for a
+  // while. So their clients wait for the shortest supported timeout.
+  await sleep(PAUSE_MS);
   const reply = patient.call('INCR', 'patient');
   for (const socket of [sent, queued, http]) socket.destroy();
   await writeNewValues(leader);
