@@ -42,13 +42,15 @@ export class Preflight {
       ...(flags.overwrite ? ['--overwrite'] : []),
       ...(flags.restart || statuses.get(node.name)?.file?.changed.length ? ['--restart'] : []),
     ];
+    // An older release would first complain of the settings that need the finalized version.
+    if (typeof this.#release === 'string') this.#checkDowngrade(this.#release);
     const report = await install(node.ssh, node.files, [
       ...args,
       '--check',
       ...(await this.#provideRelease(node)),
     ]);
     if (report.release !== null) {
-      for (const status of statuses.values()) checkDowngrade(report.release, status);
+      this.#checkDowngrade(report.release);
       args.push('--release', report.release);
     }
     // A restore needs only to read the location.
@@ -63,6 +65,10 @@ export class Preflight {
       throw new CommandError(
         "files on the machines have edits, which would be lost; make the same edits in the operator's folder, or pass --overwrite",
       );
+  }
+
+  #checkDowngrade(release: string): void {
+    for (const status of this.#statuses.values()) checkDowngrade(release, status);
   }
 
   /** Returns the arguments that select the release. */
