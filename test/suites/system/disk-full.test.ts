@@ -52,7 +52,8 @@ test.runIf(canMount()).for([false, true])(
     await cluster.launch(node);
     await cluster.leader();
     const value = 'x'.repeat(MiB / 2);
-    for (let count = 0; count < 170; count++) await call(node, 'SET', `k${count % 40}`, value);
+    // Six segments: the node needs four to be free, and the last writes take another and some snapshot space.
+    for (let count = 0; count < 202; count++) await call(node, 'SET', `k${count % 40}`, value);
     await fill(node, 0);
     if (restarts) await cluster.restart(node);
     await cluster.leader();
