@@ -3,7 +3,7 @@
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { type Cluster, isReady, type NodeProcess, request, urlOf } from '../../support/nodes/cluster.ts';
 import { MAIN } from '../../support/build.ts';
 import { hasExited, kvorum, tryKvorum } from '../../support/processes.ts';
@@ -28,6 +28,9 @@ const sortInto = (target: string): string[] => [
   target,
 ];
 const CULPRIT = '(SORT, key "ids", user not recorded in the log)';
+
+// A node collects garbage for many seconds before it runs out of memory, and each test has several crashes.
+vi.setConfig({ testTimeout: 300_000 });
 
 let before: PreviousRelease;
 beforeAll(async () => {
