@@ -38,7 +38,7 @@ async function inspectAndCompare(storage: FaultyStorage): Promise<Inspection> {
   const started = await Wal.open(options(storage.clone())).catch((error: unknown) => error);
   if (started instanceof WalError) {
     expect(found.decision).toBe('refused');
-    // Both the inspection and the error of a start name the rule in docs/reference/data-directory.md.
+    // Both the inspection and the error of a start name the rule in recovery.ts.
     const { label } = found.findings.find(({ action }) => action === 'refuse')!;
     if (started.code === 'WAL_CORRUPT') expect(started.message).toContain(`[${label}]`);
   } else {

@@ -1,6 +1,6 @@
 /**
- * The rules for opening a directory after a crash or disk corruption. All decisions are made here, with two
- * tables. Each table is read from the top, and the first rule whose conditions all hold decides.
+ * The rules for opening a directory after a crash or disk corruption. Two tables decide, first for the log
+ * and then for the snapshots. Each is read from the top, and the first rule whose conditions hold applies.
  *
  * ## The end of the log
  *
@@ -54,6 +54,21 @@
  * file was restored or a rename was lost. A combination that no crash can explain is rejected. A corrupt
  * snapshot is harmless while the log still has every entry after an older snapshot, or every entry at all.
  * The corrupt file is then set aside.
+ *
+ * ## The directory as a whole
+ *
+ * Startup errors and `kvorum check` name the label of a rule. Besides the labels in the tables, examine.ts
+ * and inspect.ts report these:
+ *
+ * | label | finding | the node |
+ * |---|---|---|
+ * | `one copy` | one copy of the term and vote is corrupt | repairs it from the other |
+ * | `no term` | both copies are corrupt | exits |
+ * | `no log` | the log is lost | exits |
+ * | `identity` | the directory's identity is lost | exits |
+ * | `new cluster` | `kvorum recover` was interrupted | exits |
+ *
+ * The remedies are in docs/operations/recovery.md.
  */
 
 /** Facts about the end of the valid log. */

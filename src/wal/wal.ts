@@ -9,7 +9,12 @@
  * torn-….copy, lost-….copy, ….damaged     set aside by recovery               repair.ts
  * lock-1, lease                           held while a process is running     lock.ts, lease.ts
  * ….tmp, ….part                           unfinished; removed by the next successful startup
+ * crash-marker                            entry being replayed, crash count   crash-marker.ts
  * ```
+ *
+ * The server adds `notes.json` (a cache: server/health/notes.ts), `new-cluster` (the permission to bootstrap
+ * once: server/cluster/startup.ts) and `addresses-confirmed` (a node in a container follows the addresses of
+ * its configuration file: server/config/image-defaults.ts).
  *
  * **The log is append-only.** An append writes one batch into preallocated zeros: with one direct write where
  * possible (direct-storage.ts), otherwise with a write and an fdatasync.

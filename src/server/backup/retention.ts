@@ -2,6 +2,14 @@
  * Removes files from this cluster's archive: those beyond `--backup-keep`, and those whose space the data
  * needs (`removal-plan.ts`). If that is not enough, writes to the archive fail before the data runs out of
  * space. Nothing here needs a leader, because a cluster with full disks may have none.
+ *
+ * A full location on another file system keeps one backup fewer than `--backup-keep`, and loses the expired
+ * ones, except the newest. Once that has expired too, the node that wrote it truncates the log after it. This
+ * needs a directory whose free space `df` shows, so it does not work with a bucket or a user's quota. The
+ * freed space goes to the backup that is due, and the log is archived again once that backup is complete.
+ *
+ * On the data's disk, each round asks the other shards how far they have archived. A shard that does not
+ * respond delays the round by 2 s.
  */
 import type { Logger } from 'pino';
 import type { Archive } from '../../backup/archive.ts';

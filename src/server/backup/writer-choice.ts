@@ -5,6 +5,7 @@
  * The writer renews its note, a lease file in the archive, in every round. Another node claims the note when
  * it has seen no change for several rounds on its own clock, and becomes the writer if the note still names
  * it one round later. Briefly having two writers is harmless: their files overlap but are consistent.
+ * A failed writer is replaced within seven rounds.
  */
 import type { WriterStatus } from '../../backup/archive.ts';
 
