@@ -34,7 +34,7 @@ export function shardCommand(): Command {
   );
   verb(
     'add <name> <node-url>',
-    'Add the empty cluster at this HTTP address as a shard without slots.',
+    'Add the empty cluster at this HTTP address as a shard without slots, or update the addresses of a shard.',
   ).action(async (name: string, nodeUrl: string, flags: ShardFlags) =>
     (await import('./verbs.ts')).add(await clusterTargetOf(flags), name, nodeUrl, flags),
   );
@@ -74,7 +74,7 @@ export function shardCommand(): Command {
     );
   verb(
     'cancel [id]',
-    'Cancel all migrations, or those whose id starts with this prefix. Slots whose cutover is complete stay with the target, and a target that is down keeps its queued migrations.',
+    'Cancel all migrations, or those whose id starts with this prefix. That includes those queued at a shard that is down. Slots whose cutover is complete stay with the target.',
   ).action(async (id: string | undefined, flags: ShardFlags) =>
     (await import('./verbs.ts')).cancel(await clusterTargetOf(flags), id, flags),
   );

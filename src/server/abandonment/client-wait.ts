@@ -12,6 +12,21 @@
  * The last two do not apply to the proposals of a node that has been the leader all along, because nothing
  * was committed without it: see `Interruptions.mayHaveOldWrites`. That class also detects the delays.
  * `routing/deadlines.ts` covers the way from one node to the next.
+ *
+ * A client has *timed out* if it closes the connection after `DELAY_MS` or more without a reply. A write was
+ * *delayed* if it has waited through a change of leader, or for `DELAY_MS` at a proxy or for a locked slot. A
+ * *pause* counts if it has lasted `PAUSE_MS`, or if the leader changed meanwhile. Losing contact with the
+ * leader for an election timeout counts as a change of leader, even if the same one returns.
+ *
+ * After a pause or a slow request, a leader accepts and reads the connections that have waited before it
+ * commits anything. So it cannot acknowledge a retry before the first attempt has run: see
+ * `sockets/listen-backlog.ts`.
+ *
+ * A client that has turned replies off, or that closes its side directly after its only input, never retries,
+ * so only pauses drop its writes. A loader may also close its side after its last input, and keep reading.
+ * Until the node sends a reply, it cannot tell that from a close of the whole connection.
+ *
+ * The guarantee and its exceptions are in docs/reference/consistency.md.
  */
 import { DELAY_MS, type Interruptions, PAUSE_MS } from './interruptions.ts';
 

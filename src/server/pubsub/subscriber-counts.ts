@@ -9,6 +9,9 @@
  * The counts are not in the log, so they cost no disk write and need no majority. Nor may they affect the
  * replicated state: replies with them are not stored for retries, and scripts see only those that the leader
  * has copied into their entry (`script-receivers.ts`).
+ *
+ * A peer that is dead, frozen or cut off delays SUBSCRIBE and UNSUBSCRIBE once, by up to 1 s. When it
+ * returns, the counts are complete again within about 3 s.
  */
 import { type Clock, coalesced } from '../clock.ts';
 import { type CountPeers, TICK_MS } from './count-report.ts';

@@ -2,6 +2,9 @@
  * Reads from several shards without locks. The first round fetches the versions of the keys. The second round
  * reads in each shard, in a transaction that watches those versions. If no watch fails, every key had its
  * value throughout, so all replies were valid at one point in time: between the two rounds.
+ *
+ * A read takes locks after all if its keys keep changing. So does a read-only transaction that has a WATCH, a
+ * script or a command without keys.
  */
 import { ByteReader } from '../../store/base/bytes.ts';
 import { keysOf } from '../../store/command.ts';

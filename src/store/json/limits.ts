@@ -14,7 +14,8 @@ export const DOCUMENT_BYTES_MAX: number = 256 * 2 ** 20;
 export const REPLY_BYTES_MAX: number = DOCUMENT_BYTES_MAX;
 /**
  * Maximum temporary memory of a command, for matches, operands and modified containers. A node has this much
- * available even when its memory is full.
+ * available even when its memory is full. It holds about 260,000 matches, or 125,000 changed elements, or a
+ * change in 45,000 small records.
  */
 const HELD_BYTES_MAX: number = 16 * 2 ** 20;
 /** Maximum memory for the copies of a value that one command writes to several matches. */

@@ -2,6 +2,8 @@
  * Keyspace events of keys that are being migrated. Such a key can expire or be evicted while no shard serves
  * it, so the event is withheld. The shard that ends up with the slot reports the event, so it is neither lost
  * nor reported twice. Part of the replicated state.
+ *
+ * Beyond 64 MiB of events, or 32 MiB for evictions, further ones are dropped, and the nodes log a warning.
  */
 import type { EventClass } from '../keyspace/listener.ts';
 import { Changes, CHANGES_BYTES_MAX } from './changes.ts';

@@ -1,5 +1,5 @@
 /**
- * The differences that conversations may show. Each is a row of the table in docs/reference/consistency.md,
+ * The differences that conversations may show. Each is a row under "Connections and nodes" in ../README.md,
  * which a test checks.
  */
 import { type Layout, mayBlock, type Send, type Step } from './conversation.ts';

@@ -34,9 +34,9 @@ test('the case of a command that follows acknowledged writes involves another cl
   ]);
 });
 
-test('conversations may differ from Redis exactly where the manual says', () => {
-  const page = readFileSync(new URL('../../../docs/reference/consistency.md', import.meta.url), 'utf8');
-  const section = page.split('\n## ').find((text) => text.startsWith('Differences from one Redis server'))!;
+test('conversations may differ from Redis exactly where the list of differences says', () => {
+  const page = readFileSync(new URL('../../differential/README.md', import.meta.url), 'utf8');
+  const section = page.split('\n## ').find((text) => text.startsWith('Connections and nodes'))!;
   const [, ...documented] = Array.from(section.matchAll(/^\| (.+?) \|/gm), ([, where]) => where);
   expect(INTENDED.map(({ where }) => where)).toEqual(documented);
 });

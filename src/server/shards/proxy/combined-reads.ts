@@ -5,6 +5,8 @@
  *
  * Writes are never combined. Keeping their order would take two-phase commit, and the failure of one shard
  * would then leave slots of the others locked.
+ *
+ * Nor are reads whose time grows with the data, such as SMEMBERS.
  */
 import { mayBeSlow } from '../../../store/estimate.ts';
 import { hasPrecondition } from '../../access/permission.ts';

@@ -1,4 +1,8 @@
-/** Runs the commands about leases and locks that name no key, and therefore involve several shards. */
+/**
+ * Runs the commands about leases and locks that name no key, and therefore involve several shards.
+ *
+ * GRANT, REVOKE and KILL run in the first shard, and then wait briefly for the other shards.
+ */
 import type { Call } from '../../../store/command.ts';
 import { leaseCountsCommand } from '../../../store/commands/shards.ts';
 import { replyStrings } from '../../../store/reply.ts';

@@ -2,6 +2,9 @@
  * With `--relaxed-order`, a connection's requests run in all their shards concurrently. The requests for each
  * shard become a group of their own, which the proxy serves like any other. Those of one slot therefore keep
  * their order, also through a migration. The connection puts the replies back in order.
+ *
+ * Further requests are sent only when all shards have replied. Requests without a key are barriers, except
+ * PING, ECHO, SELECT, TIME and UNWATCH. An EVALSHA waits for an EVAL before it, which may cache its script.
  */
 import { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
 import { noReply } from '../../../store/reply.ts';
