@@ -2,7 +2,18 @@
 
 A worker polls for the reply to BRPOP without a timeout, and asks Sentinel only when it connects.
 socket_timeout, health_check_interval and broker_heartbeat do not apply to that poll. TCP keep-alive does not
-help either, because the kernel of a frozen process still responds. See docs/guides/sentinel.md.
+help either, because the kernel of a frozen process still responds. So a worker notices a frozen master only
+after about 100 s. This module asks Sentinel twice a second, and reconnects when the master has changed.
+
+The options in docs/guides/clients.md have these reasons:
+
+- The timeouts are short because a node's Sentinel port freezes with the node, and a worker waits for several
+  of its connections in turn.
+- `"retry": None` makes redis-py try the next Sentinel after one timeout. By default, version 7 first retries
+  three times, and version 8 ten times.
+- The `--without-*` options are optional. They turn off features whose connections add several seconds to a
+  reconnection. In return, a worker does not learn of tasks that were revoked while it was disconnected, and
+  monitors such as Flower get no heartbeats.
 """
 
 import contextlib

@@ -19,6 +19,9 @@
  * fetch their replies are still served. Stalled clients are then closed. Past twice the limit, incomplete
  * requests are rejected and other clients are closed, first those that have held most for longest. The client
  * that holds most does not count in this, because one reply alone may be longer than the limit.
+ *
+ * Replies that a leader holds for proxies may first borrow two thirds of the unused capacity, and the replies
+ * to writes are the last to be dropped.
  */
 import { ERRORS, errorText } from './errors.ts';
 import { bufferPool } from './buffer-pool.ts';

@@ -1,4 +1,8 @@
-/** Runs the copier of a live import or export, and starts it again after each interruption. */
+/**
+ * Runs the copier of a live import or export, and starts it again after each interruption.
+ *
+ * Only one copier runs at a time: a second command exits. It warns if the lag keeps growing.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../common/command-error.ts';
 import type { LeftOut } from '../files/load.ts';

@@ -1,6 +1,10 @@
 /**
  * A group of requests at a forwarder: which of them go into an RPC, and what their outcomes mean for the
  * rest.
+ *
+ * A pipeline of short requests takes one commit, as it does at the leader. Long replies or a long estimated
+ * run time, as of many PFCOUNT calls, divide it into several. Requests that a connection sends while its
+ * earlier ones are in flight follow in the next batch.
  */
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Activity } from '../activity/activity.ts';

@@ -2,6 +2,10 @@
  * Fetches one client's reply stream from the leader: see `reply-streams.ts`. A reply that goes to a
  * connection unchanged is passed on chunk by chunk. One that this node has to convert, as for HTTP, is
  * assembled first.
+ *
+ * A long reply is fetched immediately if it fits into this node's memory for clients. Otherwise the rest
+ * waits at the leader until it fits, and is passed on as fast as the client reads. When leadership moves, as
+ * in a graceful stop, the rest is fetched even if it does not fit.
  */
 import { allocating } from '../../memory/garbage.ts';
 import { heapBytes } from '../../memory/heap.ts';

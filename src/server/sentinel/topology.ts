@@ -1,4 +1,11 @@
-/** The members of a shard in Sentinel's terms: a primary, its replicas, and the other Sentinels. */
+/**
+ * The members of a shard in Sentinel's terms: a primary, its replicas, and the other Sentinels.
+ *
+ * While the port is being added to a running cluster, the leader may not have it yet. Unless it is a proxy,
+ * it would redirect its clients after the next election, so lookups return a follower that has the port
+ * instead. Without a leader, the primary is `s_down`. A Sentinel's address is the host of `--announce` with
+ * the number in `--sentinel-port`.
+ */
 import type { NodeId } from '../../raft/types.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
 import { type NodeSettings, reportsAlwaysPrimary, reportsProxy } from '../health/shared-settings.ts';

@@ -1,4 +1,11 @@
-/** Checks that keys will expire at the target when they would have at the source. */
+/**
+ * Checks that keys will expire at the target when they would have at the source.
+ *
+ * The check, the start of a transfer and the cutover compare the cluster's clock with that of every primary,
+ * and accept one second plus the uncertainty of the round trips. `--cutover --force` does not contact Redis,
+ * so it compares no clocks. If Redis has neither TIME nor `server_time_usec` in INFO, its clock is reported
+ * as not examined, and `kvorum compare` assumes that it has this machine's time.
+ */
 import { CommandError } from '../../common/command-error.ts';
 import { type Clock, describeLead, LOCAL_CLOCK, readClock } from '../data/clocks.ts';
 import type { DataSet } from '../data/data-set.ts';

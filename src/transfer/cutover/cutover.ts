@@ -1,6 +1,15 @@
 /**
  * `--cutover`: compares both sides, stops the writes at the source, waits until the target has them all, and
  * ends the transfer. If any step fails, the source accepts writes again.
+ *
+ * The steps of an import:
+ * 1. Compare all keys while Redis still accepts writes. Keys that change faster than they are copied are
+ *    verified only by step 4.
+ * 2. Find all replicas and Sentinels, even if the URL names only the primary.
+ * 3. Suspend the failovers of the Sentinels, and pause writes at the primaries and replicas.
+ * 4. Wait until the cluster has committed the last replication offset of each primary, and make it writable.
+ *    If the cluster becomes unreachable here, the outcome is unknown, so Redis may stay paused.
+ * 5. Verify that Redis is still paused, has accepted no write, and has not failed over.
  */
 import { randomUUID } from 'node:crypto';
 import { CommandError } from '../../common/command-error.ts';

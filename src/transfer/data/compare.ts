@@ -4,6 +4,10 @@
  * A key is equal if the target holds a value that the source had during the comparison. A key that differs is
  * read again after the copier has caught up. For keys that still differ, the source's writes are paused
  * briefly, because a key may change faster than the lag.
+ *
+ * If the lag exceeds that pause, or with `--no-pause`, such keys are reported as not compared. A key or field
+ * that has expired only because the target's clock is too far ahead is a difference. So are the settings of
+ * XCFGSET. Redis 6 reports only relative TTLs, so its expiry times may differ by a second.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';

@@ -1,4 +1,10 @@
-/** Copies keys, databases and function libraries from the cluster to Redis, by value. */
+/**
+ * Copies keys, databases and function libraries from the cluster to Redis, by value.
+ *
+ * Values keep their TTLs and consumer groups. One above 4 MiB is built in pieces under a staging key, and
+ * then renamed. In a stream of that size, the entries that XNACK has released lose the order of their
+ * release. Without FLUSHDB, keys are deleted one by one.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { CommandError } from '../../common/command-error.ts';
 import { type Command, requestBytes, restoreCommand } from '../../formats/commands.ts';

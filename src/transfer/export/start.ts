@@ -1,4 +1,9 @@
-/** Decides whether an export may write to a Redis, and whether it has to copy everything. */
+/**
+ * Decides whether an export may write to a Redis, and whether it has to copy everything.
+ *
+ * It does not overwrite a primary if the URL names only its replica. It does not start while a client waits
+ * at a paused Redis, because that client's write would run and be lost. An empty Redis needs no `--replace`.
+ */
 import { CommandError } from '../../common/command-error.ts';
 import { nameOf } from '../../resp-client/address.ts';
 import type { Attempt } from '../attempt.ts';

@@ -4,6 +4,7 @@
  *
  * A copier may die between a write and that record. So it records beforehand which commands it will use, and
  * its successor tolerates calls of those if work was left. The comparison at the cutover covers that gap.
+ * It also covers writes that CONFIG RESETSTAT hides.
  */
 import type { Command } from '../../formats/commands.ts';
 import { isWrite } from '../../formats/replay/checks.ts';

@@ -1,6 +1,9 @@
 /**
  * Imports by value, from a server that forbids replication: scans all keys, and reads a key again after each
  * keyspace notification. Flushes, SWAPDB and consumer groups send none, so the cutover compares everything.
+ *
+ * The import stops if the notifications are turned off. Without CONFIG it can't notice that, and the missed
+ * changes arrive only at the cutover.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { itemsOf, plainOf } from '../../resp-client/replies.ts';

@@ -1,5 +1,7 @@
 /**
  * Imports by replication: follows each primary of Redis as a replica, and commits its offset with the data.
+ *
+ * A write is acknowledged to Redis, as for its WAIT, once the cluster has committed it.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FileError, Input } from '../../formats/input.ts';

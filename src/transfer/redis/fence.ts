@@ -2,6 +2,9 @@
  * Keeps a whole Redis service from accepting writes. Every server is paused, so that a failover changes
  * nothing. A pause also holds back the PINGs of Sentinels, which would then promote any replica that is not
  * paused, such as one that was away. So their failovers are suspended first.
+ *
+ * A replica that can't be reached is a gap if a failover could promote it: in a Redis Cluster, or if a quorum
+ * of Sentinels can't be suspended.
  */
 import { randomUUID } from 'node:crypto';
 import { CommandError } from '../../common/command-error.ts';

@@ -1,4 +1,10 @@
-/** Finds the Sentinels of a primary, and suspends their failovers. */
+/**
+ * Finds the Sentinels of a primary, and suspends their failovers.
+ *
+ * A suspension adds 2,000,000,000 to `down-after-milliseconds` and 1,000,000 to `quorum`. An undo or an
+ * export subtracts them again. An export only warns of a Sentinel that it can't reach, and tries again at its
+ * cutover. A Sentinel that can't write its configuration file forgets the suspension when it restarts.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { type Address, CONNECT_MS_MAX } from '../../resp-client/address.ts';

@@ -1,4 +1,4 @@
-/** A BullMQ application moves from Redis to a cluster and back under load, by the steps of migrate.md. */
+/** A BullMQ application moves from Redis to a cluster and back under load, as replace-redis.md describes. */
 import { readFileSync } from 'node:fs';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
@@ -9,7 +9,7 @@ import { startRedis } from '../../support/redis-process.ts';
 import { disconnectAfterTest, startInstalled, stopAfterTest } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 
-const PAGE = readFileSync(new URL('../../../docs/operations/migrate.md', import.meta.url), 'utf8');
+const PAGE = readFileSync(new URL('../../../docs/guides/replace-redis.md', import.meta.url), 'utf8');
 const STEPS = Array.from(PAGE.matchAll(/^\$ kvorum (.*)$/gm), ([, line]) => line!);
 const JOBS_PER_PHASE = 300;
 /** A comparison needs a copy that lags by less than its pause, so the load must not saturate the machine. */

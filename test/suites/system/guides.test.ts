@@ -2,13 +2,11 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { commandsOf, examplesOf, Reader, ROOT, sourcesOf } from '../../support/examples.ts';
-import { freePort } from '../../support/ports.ts';
+import { commandsOf, Reader, ROOT, sourcesOf } from '../../support/examples.ts';
 import { run } from '../../support/processes.ts';
 import { startRedis } from '../../support/redis-process.ts';
 import { folder, startCluster } from '../../support/resources.ts';
 import { send } from '../../support/resp-client.ts';
-import { until } from '../../support/wait.ts';
 import { hasTool } from '../../support/tools.ts';
 
 const REPLACE_REDIS = 'docs/guides/replace-redis.md';
@@ -31,37 +29,6 @@ test.runIf(hasTool('redis-server'))('replace-redis.md copies the keys and users 
   expect(await send(node, ['AUTH', 'shop', 'secret'], ['GET', 'greeting'])).toEqual(['OK', 'hello']);
 });
 
-test.runIf(hasTool('redis-cli'))(
-  'replace-redis.md starts three nodes, which sentinel.md can query',
-  async () => {
-    const first = await freePort(6);
-    const sentinel = { port: first + 3 };
-    const withPorts = (page: string): string =>
-      page
-        .replaceAll('2638$n', `$((${sentinel.port - 1} + n))`)
-        .replaceAll('638$n', `$((${first - 1} + n))`)
-        .replaceAll(/\b738([1-3])\b/g, (_, n) => `${first + 999 + Number(n)}`)
-        .replaceAll(/\b263(?:81|79)\b/g, `${sentinel.port}`);
-    const [start, use] = examplesOf(REPLACE_REDIS, withPorts).filter(
-      ({ section }) => section === 'Try it locally',
-    );
-    const reader = new Reader();
-    writeFileSync(join(reader.cwd, 'package.json'), '{ "scripts": { "kvorum": "exec kvorum" } }');
-    expect(await reader.type(start!.source)).toMatchObject({ code: 0 });
-    for (const port of [first, first + 1, first + 2])
-      await until(`the node at port ${port} to be ready`, () =>
-        fetch(`http://127.0.0.1:${port + 1000}/readyz`).then(
-          ({ ok }) => ok,
-          () => false,
-        ),
-      );
-    const [lookup] = examplesOf('docs/guides/sentinel.md', withPorts);
-    expect((await reader.type(lookup!.source)).out).toMatch(/^127\.0\.0\.1\n\d+$/m);
-    await reader.runCommands(use!.source);
-    expect(await reader.type('wait')).toMatchObject({ code: 0 });
-  },
-);
-
 test('the commands of install.md put the kvorum command into an application', async () => {
   const [source] = sourcesOf('docs/guides/install.md', 'In an application', 'sh');
   const [pack, ...commands] = commandsOf(source);
@@ -79,8 +46,8 @@ test('the commands of install.md put the kvorum command into an application', as
   expect((await reader.type('node_modules/.bin/kvorum --version')).out).toMatch(/^\d+\.\d+\.\d+\n$/);
 });
 
-test.runIf(['openssl', 'curl', 'redis-cli'].every(hasTool))('tls.md', async () => {
-  const page = 'docs/operations/tls.md';
+test.runIf(['openssl', 'curl', 'redis-cli'].every(hasTool))('TLS in without-apply.md', async () => {
+  const page = 'docs/operations/without-apply.md';
   const reader = new Reader();
   const output = join(reader.cwd, 'output');
   for (const section of ['Create certificates', 'Start a cluster']) {
