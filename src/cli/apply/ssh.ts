@@ -1,7 +1,8 @@
 /**
  * One login to a machine, through the system's `ssh`. Its session is a root shell that holds the machine's
  * lock, and runs one script after another. The shell exits when its input ends or falls silent, so the lock
- * does not outlive a run that was killed or has lost its network.
+ * does not outlive a run that was killed, and ends a minute after a run has lost its network. A run that
+ * loses one of its connections stops.
  *
  * A request is a line with the size of the input and the script in base64, followed by the input. An empty
  * line is a heartbeat. A response is two lines in base64: the output, and the errors with the exit code.
