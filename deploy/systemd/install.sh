@@ -1,8 +1,18 @@
 #!/bin/sh
-# Brings this machine to the state in this folder, which kvorum has generated: see docs/operations/systemd.md.
+# Brings this machine to the state in this folder, which kvorum has generated: see docs/operations/without-apply.md.
 # It validates everything first, and can be repeated after an interruption.
 #
 #   install.sh [ARCHIVE | --release VERSION] [--new-cluster] [--check] [--overwrite] [--restart] [--no-wait]
+#
+#   ARCHIVE, --release   switches to that release; otherwise the installed kvorum stays
+#   --new-cluster        permits a new, empty cluster; pass it on all machines the first time
+#   --check              only validates, lists the changes, and unpacks the archive
+#   --overwrite          replaces files that were edited on the machine, which are otherwise kept and reported
+#   --restart            restarts the node even if no change needs that
+#   --no-wait            waits only until the node has loaded its data, instead of until it serves again
+#
+# It does not look at the other nodes, so run it on one machine at a time. The current and the previous release
+# are in /opt/kvorum-releases. /usr/local/bin/kvorum and /opt/kvorum are links to the current one.
 #
 # kvorum apply reads the lines that begin with "Release:", "Changed:", "Edited:" and "Restart:".
 set -eu
@@ -47,7 +57,7 @@ link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2"; }
 check_machine() {
   [ "$(id -u)" = 0 ] || fail 'run this script as root'
   [ -f "$folder/node.conf" ] || fail "$folder/node.conf is missing; run the script in a folder from kvorum init"
-  command -v systemctl >/dev/null || fail 'this machine has no systemd; see docs/operations/systemd.md'
+  command -v systemctl >/dev/null || fail 'this machine has no systemd; see docs/operations/without-apply.md'
   for tool in cmp find flock runuser ${archive:+tar gzip}; do
     command -v "$tool" >/dev/null || fail "this machine has no $tool; install it"
   done

@@ -16,12 +16,31 @@ function forOperators(operationId: string, summary: string, type = 'application/
   const response = {
     200: {
       description:
-        'See docs/operations/monitoring.md, docs/operations/membership.md and docs/operations/shards.md.',
+        'See docs/operations/monitoring.md, docs/operations/without-apply.md and docs/operations/shards.md.',
       content: { [type]: { schema: {} } },
     },
     default: { description: 'The error.', type: 'object', additionalProperties: true },
   };
   return { operationId, summary, tags: ['cluster'], response };
+}
+
+const REJECTED_CHANGES = `If there is a cluster secret, send it as \`Authorization: Bearer <secret>\`.
+A rejected change returns \`{"error": {"code", "message"}}\`:
+
+| code | status | cause | what to do |
+|---|---|---|---|
+| pending | 409 | another change or a leadership transfer is in progress | retry |
+| notReady | 503 | the leader has just been elected, or the learner has not caught up | retry |
+| notLeader | 503 | no leader is known | check that a majority is running |
+| starting | 503 | the node is not part of a cluster yet | ask a member |
+| unsafe | 409 | no majority of the new voters responds, or no node responds at a new address | start the missing nodes, or remove the dead ones first |
+| invalid | 422, 400 | the id was used before, the URL is taken, the node is the last voter or has too little memory, or a limit is reached | do not retry |
+| unknown | 504 | leadership was lost, or 10 s have passed | check the status, because the change may still take effect |
+| secret | 401 | the cluster secret is missing or wrong | send the secret |
+| transferFailed | 409 | the target did not take over, so the leader is unchanged | follow the message |`;
+
+function forMembership(operationId: string, summary: string, usage: string): FastifySchema {
+  return { ...forOperators(operationId, summary), description: `${usage}\n\n${REJECTED_CHANGES}` };
 }
 
 /**
@@ -56,12 +75,36 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
     'text/plain',
   ),
   'GET /v1/cluster': forOperators('getCluster', 'The members'),
-  'POST /v1/cluster/members': forOperators('addMember', 'Add a member'),
-  'PATCH /v1/cluster/members/:id': forOperators('moveMember', 'Change the URL of a member'),
-  'DELETE /v1/cluster/members/:id': forOperators('removeMember', 'Remove a member'),
-  'POST /v1/cluster/members/:id/promote': forOperators('promoteMember', 'Promote a learner to a voter'),
-  'POST /v1/cluster/transfer': forOperators('transferLeadership', 'Transfer leadership'),
-  'POST /v1/cluster/finalize': forOperators('finalizeUpgrade', 'Finalize an upgrade'),
+  'POST /v1/cluster/members': forMembership(
+    'addMember',
+    'Add a member',
+    'The body is `{"id", "url", "incarnation", "learner"?, "replaces"?}`. A node with `--join wait` shows its incarnation at `GET /v1/join`.',
+  ),
+  'PATCH /v1/cluster/members/:id': forMembership(
+    'moveMember',
+    'Change the URL of a member',
+    'The body is `{"url"}`. The change is rejected if another node responds at that URL.',
+  ),
+  'DELETE /v1/cluster/members/:id': forMembership(
+    'removeMember',
+    'Remove a member',
+    'The member finishes its requests in flight, and disconnects its blocked clients. A leader also transfers leadership.',
+  ),
+  'POST /v1/cluster/members/:id/promote': forMembership(
+    'promoteMember',
+    'Promote a learner to a voter',
+    'The body is `{"replaces"?}`, which names a voter that the same change removes.',
+  ),
+  'POST /v1/cluster/transfer': forMembership(
+    'transferLeadership',
+    'Transfer leadership',
+    'The body is `{"to"?}`.',
+  ),
+  'POST /v1/cluster/finalize': forMembership(
+    'finalizeUpgrade',
+    'Finalize an upgrade',
+    'This finalizes only the shard of this node.',
+  ),
   'GET /v1/shards': forOperators('getShards', 'The shards, their slots and migrations'),
   'GET /v1/shards/check': forOperators('checkShards', 'Requests with keys of several slots, by node'),
   'POST /v1/shards': forOperators('addShard', 'Add an empty cluster as a shard'),

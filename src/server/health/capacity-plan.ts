@@ -4,6 +4,9 @@
  * The data grows under the *agreed* capacity, which is normally that of the smallest voter. It falls to that
  * of a smaller voter only if the data fits there. The size of the data alone could not tell such a voter from
  * one that has always been the smallest, because a full node holds somewhat more than its limit.
+ *
+ * A voter that has restarted with too little memory leads only if no other node can. The capacity does not
+ * rise while a voter is down, because it may return unchanged.
  */
 import { quorumValue } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/types.ts';

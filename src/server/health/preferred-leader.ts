@@ -1,13 +1,15 @@
 /**
  * Moves leadership to the voter with the highest `--leader-priority`. Elections ignore priorities, so a
  * priority never delays a failover. Afterwards the leader transfers leadership, once the preferred voter has
- * been *ready* without interruption for a while: healthy, caught up, and connected to the other voters.
+ * been *ready* without interruption for a while: healthy, caught up, and connected to the other voters. A
+ * leader that is shutting down does not wait.
  *
  * Every transfer interrupts clients, so two rules prevent flapping:
  * - The wait doubles each time that the voter fails to take over, or loses leadership again soon. Every node
  *   observes those losses itself, so they are known to whichever node leads next.
  * - A leader that an operator has chosen is left alone for a while. Its predecessor reports that choice, so
- *   the choice also ends when the predecessor restarts, which is the usual reason for such a transfer.
+ *   the choice also ends when the predecessor restarts, which is the usual reason for such a transfer. To
+ *   move leadership away for good, the operator restarts the node with a lower priority.
  */
 import type { Logger } from 'pino';
 import { isResponsive } from '../../raft/leadership.ts';

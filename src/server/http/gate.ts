@@ -1,6 +1,15 @@
 /**
  * Restricts access to the HTTP port of a node with TLS. One hook decides before any route runs, and a route
  * that is not named here is only for operators. The routes' own checks apply in addition.
+ *
+ * | route | who has access |
+ * |---|---|
+ * | `PROBES` | anyone for the status code, and authenticated clients for the body |
+ * | `STATUS_ROUTES` | anyone with the cluster secret, a user's password, or a trusted certificate |
+ * | the HTTP API and the console's data | users, according to their permissions |
+ * | the console's static files, `/docs`, `/v1/openapi.json` | anyone |
+ * | `/raft/…` | a node certificate together with the cluster secret |
+ * | all others | the cluster secret, or a node certificate if there is no secret |
  */
 import { TLSSocket } from 'node:tls';
 import type { FastifyInstance, FastifyRequest } from 'fastify';

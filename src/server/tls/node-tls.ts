@@ -12,7 +12,9 @@
  * | dialling and authenticating other nodes | `dial.ts`, `certificate.ts` of `src/transport` |
  *
  * The files are polled. That works however they are replaced: in place, by a rename,
- * or by swapping a symbolic link to a parent directory, which a file watcher would miss.
+ * or by swapping a symbolic link to a parent directory, which a file watcher would miss. After a change, open
+ * connections stay. Only those over which followers forward requests are replaced, after their requests in
+ * flight.
  */
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
