@@ -2,6 +2,9 @@
 # Replaces the outdated pods of the StatefulSet "kvorum", and of further shards, one at a time, and waits until
 # all pods are ready.
 # Arguments go to kubectl: rollout.sh --namespace shop. It is safe to interrupt this and to run it again.
+# It starts with a pod that is already down, and ends with the leader. After ROLLOUT_TIMEOUT without progress, it exits with 1.
+# It needs permission to get and list StatefulSets and pods, and to create pods/eviction. Without pods/exec, it cannot
+# find the leader.
 #
 # Pods are evicted, not deleted, so the API server checks each step against the disruption budget.
 # A rolling update would not do: the initial members must start in parallel, and with that policy the

@@ -185,11 +185,41 @@ function devCommand(): Command {
     );
 }
 
+const DOCTOR_CHECKS = `
+Warns when:
+  disk          the median sync exceeds 10 ms, or one exceeds three heartbeats;
+                less than twice the data plus 512 MiB is free; or the file
+                system may be shared
+  memory        the nodes on a machine may use more than it has, or one node has
+                25 % more than another
+  files         the open file limit is too low for --max-clients
+  settings      a setting is unsafe, such as --insecure or --fsync never
+  backups       the bucket keeps old versions forever, or the backups to keep do
+                not fit on the data's disk
+  network       a member does not respond to another, or a round trip exceeds a
+                heartbeat
+  clock         a clock is 250 ms off the majority's, or 2 s off this machine's
+  addresses     this machine cannot reach an address that clients are redirected
+                to, or the certificate does not include it
+  members       no further voter may fail, the number of voters is even, or
+                voters share a machine
+  versions      nodes run different releases
+  transactions  a transaction across shards is overdue
+  limits        a client has hit a limit in the last hour
+  alarms        a node has an alarm
+
+A data directory that is in memory or not writable is an error, and so is an
+unusable backup location. The nodes run the first five checks one at a time
+while they serve clients, so a busy node measures longer syncs. To run them
+before a node has started, pass --config or --data-dir on its machine, as its
+user.`;
+
 function doctorCommand(): Command {
   const command = new Command('doctor')
     .description(
       'Examine disks, clocks, memory, versions and addresses of a running cluster. Exits as status --check does.',
     )
+    .addHelpText('after', DOCTOR_CHECKS)
     .addOption(
       new Option(
         '--data-dir <path>',

@@ -4,7 +4,9 @@
  *
  * **A power loss can destroy every block that is being written.** So with `always`, a batch shares no block
  * with an earlier one (record.ts), and is not written together with the block of the durability markers. The
- * other modes write too often to afford the padding, and do not promise to survive a power loss.
+ * other modes write too often to afford the padding, and do not promise to survive a power loss: it can also
+ * destroy up to 4 KiB of synced entries. The padding protects only a partition that is aligned to 4 KiB.
+ * Segments are filled with zeros before use, so even a small padded batch writes about 8 KiB in all.
  *
  * **When a segment is full**, the next one, prepared in the background, gets its header and name (synced).
  * Then the full segment is marked as sealed (synced), and the batch goes into the new one. So a sealed

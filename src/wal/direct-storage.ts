@@ -3,6 +3,15 @@
  * instead of a write and an fdatasync in the thread pool. Whenever that is not possible, the file declines
  * and the log uses the thread pool.
  *
+ * Both ways are equally durable, and there is no setting. A direct write takes less CPU, but restarts and
+ * lagging followers then read from the disk. If `log_direct_writes` in `INFO persistence` does not keep
+ * rising under load, one of these conditions does not hold:
+ *
+ * - The node runs with `--fsync always`, on Node and on Linux other than 6.15 and 6.16.
+ * - The file system is ext4 or XFS, so a container needs a volume.
+ * - `--memory` is at least 512 MiB, and neither `ulimit -v` nor `ulimit -d` (`LimitAS`, `LimitDATA`) is set.
+ * - The batch has at most 1 MiB, and is not among the first 100.
+ *
  * A direct write makes only its own bytes durable, and bypasses the page cache. So it never overlaps with a
  * buffered write, and starts only when a sync has covered all of those, including any of an earlier process.
  * No dirty page can then overwrite it later. The kernel drops the clean pages that it covers, so buffered

@@ -123,6 +123,8 @@ export async function confirmEnd(
 /**
  * Writes `bytes` again from the first one that the disk does not have. Nothing from there on was
  * acknowledged, so a torn write is harmless. If the disk cannot be read directly, all are written again.
+ * So on file systems other than ext4 and XFS, a power loss during a start on a full disk after a crash can
+ * destroy the last batches.
  */
 function confirmInPlace(storage: Storage, path: string, bytes: Buffer, position: number): Promise<void> {
   return withFile(storage, path, 'update', async (file) => {

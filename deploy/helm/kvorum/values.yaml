@@ -9,6 +9,9 @@ image:
   pullSecrets: []
 
 # The prefix of all names. Default: the release's name, followed by "-kvorum" unless it contains that word.
+# If your own chart depends on this one under several aliases, set it in each, and before you rename or replace an alias.
+# The name selects the volumes, so a copy that has data needs the name of its StatefulSet, whose annotation kvorum/alias
+# names the copy. Rendering fails if two copies lack a name, unless helm upgrade can tell them apart by their StatefulSets.
 fullnameOverride: ''
 
 # Voters in each shard: 1, 3, 5, 7 or 9.
@@ -22,6 +25,7 @@ cpu: 250m
 # Set it only if a quota demands it: a throttled leader misses heartbeats.
 cpuLimit: ''
 # Kubernetes does not let you change these in an existing StatefulSet.
+# To enlarge the volumes later, resize their claims and leave these values unchanged.
 storage:
   # At least three times the memory plus 1Gi.
   size: 10Gi
@@ -32,7 +36,7 @@ placement:
   # A shard's pods are spread over at least this many machines, or wait until they can be.
   # With fewer than 3, one machine may host a majority.
   minMachines: 3
-  # The same for zones. With 1, pods are spread over zones where possible.
+  # The same for zones. With 1, pods are spread over zones where possible. With 3, no zone hosts a majority.
   minZones: 1
   nodeSelector: {}
   tolerations: []
@@ -52,14 +56,19 @@ standalone: false
 sentinel:
   # Serve Sentinel clients on port 26379. Followers then report themselves as replicas, unless standalone is set.
   enabled: false
+  # The master name.
   name: mymaster
   # The key of the Secret with the password of that port, such as password. Default: anyone may look up addresses.
   passwordKey: ''
 
 tls:
-  # A Secret with the keys tls.crt, tls.key and ca.crt. Turns TLS on.
+  # A Secret with the keys tls.crt, tls.key and ca.crt. Turns TLS on. The certificate must include:
+  # - 127.0.0.1, and the names that clients use
+  # - *.kvorum-nodes.<namespace>.svc
+  # - kvorum-0.kvorum-nodes and so on for each pod, because *.kvorum-nodes matches nothing
+  # - the corresponding names for kvorum-s2 and further shards
   secret: ''
-  # Also accept plain connections, while a running cluster changes to TLS.
+  # Also accept plain connections, while a running cluster changes to TLS. Set it together with the Secret.
   allowPlain: false
 
 backup:
@@ -86,11 +95,12 @@ service:
 # Admits only the chart's own pods, and the sources in these lists, which have the format of an ingress rule's "from".
 networkPolicy:
   enabled: false
+  # Default: the pods of the same namespace.
   redisFrom: [{ podSelector: {} }]
   # Include Prometheus.
   httpFrom: []
 
-# For the Prometheus Operator.
+# For the Prometheus Operator: a PodMonitor with the labels that kvorum's alerts need.
 podMonitor:
   enabled: false
   labels: {}
@@ -99,7 +109,7 @@ podMonitor:
 
 # An existing service account.
 serviceAccountName: ''
-# Leave the user and group ids to OpenShift, which assigns them by namespace.
+# Leave the user and group ids to OpenShift, which assigns them by namespace and rejects fixed ones.
 openshift: false
 podLabels: {}
 podAnnotations: {}

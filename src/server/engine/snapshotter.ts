@@ -213,6 +213,9 @@ export class Snapshotter {
   /**
    * Call after {@link stop}. Takes a snapshot if that is cheaper than replaying the log at the next start,
    * or lets it start with less memory. Aborts it after `limitMs`.
+   *
+   * It is skipped if it would exceed about 4 GiB, or if the disk is nearly full. `server.ts` does not call
+   * this after a recent watch or listing over HTTP, because watchers resume from replayed changes.
    */
   async takeFinal(limitMs: number): Promise<void> {
     const { space, clock, logger, isAllowed } = this.#options;
