@@ -3,6 +3,8 @@
  *
  * `process.constrainedMemory()` ignores parent cgroups, such as a systemd slice or an ECS task. It also
  * returns limits at which the kernel does not kill the process: soft limits, and `ulimit -d` on Node 26.
+ *
+ * The limit also covers files on a tmpfs, kernel memory and, with version 2, socket buffers.
  */
 import { readFileSync } from 'node:fs';
 

@@ -23,6 +23,18 @@
  * they shared nothing. The store does not track which copies still exist, but data whose counted size fits
  * needs no such correction.
  *
+ * So four things move the limit that a user sees:
+ *
+ * - Values outside the heap raise it, by at most 35 % of the heap: packed values from about `--memory 384mb`,
+ *   and streams and strings of 1 MB or more at any `--memory`. It falls again when they are deleted, or
+ *   replaced by values on the heap.
+ * - Values that take more or less than they count as correct it. Large hashes and TTLs of fields lower it.
+ *   Large sorted sets and long lists of short elements raise it. Gaps between values have no effect.
+ * - Other lasting state lowers it, if it takes more than about 5 % of the limit: scripts, client state such
+ *   as subscriptions, and the index for HTTP listings and watches, at about 16 bytes for each key.
+ * - A process that reaches its `--memory` with a nearly full heap, despite collecting garbage, counts as full
+ *   until it has shrunk.
+ *
  * Limits are in bytes as the store counts them (`StateMachine.bytes`), so a caller only compares two numbers.
  */
 import { PAGES_PER_BYTE } from './heap.ts';

@@ -5,6 +5,10 @@
  * Code that handles bytes in bulk reports them here. A pipeline can allocate gigabytes within one turn of the
  * event loop, so a timer would fire too late.
  *
+ * Requests of several megabytes can still take a small node beyond its limit: it holds several copies of a
+ * request while it replicates it, and glibc keeps some of the memory of deleted keys. `npm run soak --
+ * memory` measures that peak.
+ *
  * A smaller heap would also enforce the limit, but would halve the capacity of a small node, and existing
  * data directories would no longer load.
  */

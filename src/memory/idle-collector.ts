@@ -1,6 +1,10 @@
 /**
  * Returns memory to the operating system after a burst of load. V8 collects garbage only while the process
  * allocates, so an idle node would keep the memory of its last requests and of deleted keys.
+ *
+ * A node compacts packed values, streams, bitmaps, HyperLogLogs and Bloom filters, so the memory of deleted
+ * ones is free for values of any type. The library does not compact them. The changes for watchers and the
+ * index of keys are released later: eleven idle minutes after a listing over HTTP.
  */
 import { collect, collectSoon, heapUse } from './heap.ts';
 

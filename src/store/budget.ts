@@ -6,6 +6,12 @@
  *                                └─ a limit is exceeded ──▶ rollBack: the reply is an error, "not applied"
  * ```
  *
+ * A request is charged for new keys and elements, temporary results, its reply, the data needed to undo it,
+ * and the memory of the Lua interpreter. While a script stays within 64 MiB, little more than its large
+ * strings and tables count. A command changes a packed collection in place, but a transaction or script
+ * copies it once for the rollback. Sending a string that was stored whole needs no extra memory. A bitmap, or
+ * a long string that was built with `SETRANGE` or `APPEND`, needs twice its length.
+ *
  * The budget of a write follows from the allowance in its log entry and from the replicated size of the data,
  * so all nodes stop the same requests. Reads change nothing, and get their budget from the node that runs
  * them. The step limit is a replicated setting. The writes and the reads of a transaction each have the whole

@@ -8,6 +8,9 @@
  * accesses that appear to be in the future. 8 bits hold a logarithmic counter (about 18 after 1000 accesses,
  * 255 after a million), which decays by one for every idle minute. Redis keeps either the time or the
  * counter. Here both fit, so the data is already available when the eviction policy changes.
+ *
+ * So a key that has been idle for more than 96 days appears to have just been used, also in `OBJECT
+ * IDLETIME`, and LRU and LFU evict it later than they should.
  */
 
 /**

@@ -58,7 +58,36 @@ export function byteAt(value: PlainString, index: number): number {
 /** Approximate overhead of a key: its entry, its slot in the table, the headers of strings. */
 export const KEY_OVERHEAD_BYTES = 128;
 
-/** Approximate memory of a key and its value in bytes. The same on every node. */
+/**
+ * Approximate memory of a key and its value in bytes, as `MEMORY USAGE` returns it. The same on every node.
+ * A packed key occupies only about 55 bytes of {@link KEY_OVERHEAD_BYTES}.
+ *
+ * A collection is unpacked when it outgrows the limits for packing, and is packed again when it shrinks. It
+ * counts as the length of its elements, including the names of fields, plus this overhead:
+ *
+ * ```
+ *                             packed   not packed
+ * the collection itself            8          256
+ * an element of a list or set      1           64
+ * a field of a hash                2           64
+ * a field with a TTL                           96
+ * a member of a sorted set        10          104
+ * a name in a JSON document        2           80
+ * a JSON value                     2           40
+ * a JSON object or array           6          128
+ * an entry of a stream       about 4          136
+ * a value in such an entry         1           28
+ * ```
+ *
+ * - The members of a packed set of integers count as at most 8 bytes each.
+ * - A JSON document of 200 bytes counts as about 340 bytes with its key. A packed float counts as 10 bytes.
+ *   `JSON.DEBUG MEMORY` returns the unpacked size instead.
+ * - A stream is packed in blocks of up to 100 entries or 4 KiB. Each block adds about 600 bytes. Entries of a
+ *   block that have the same field names share them.
+ * - A consumer group counts as 800 bytes, a consumer as 400, and a pending entry as 104.
+ * - A lock counts as 896 bytes plus its name, and each holder or waiter as 320 plus its value. A lease counts
+ *   as 192 bytes in every shard, plus its owner's name.
+ */
 export function bytesOf(key: string, value: Value): number {
   return KEY_OVERHEAD_BYTES + key.length + (typeof value === 'string' ? value.length : value.bytes);
 }
