@@ -1,6 +1,7 @@
 # Alerts for kvorum. Targets need the labels job="kvorum" and `cluster`: see prometheus.yml.
 # Each shard needs its own value of `cluster`.
 # critical: requests are rejected, or data is at risk. warning: one more failure may cause that.
+# The annotations `condition` and `description` also appear in docs/reference/metrics.md.
 groups:
   - name: kvorum
     rules:
@@ -11,6 +12,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          condition: No node reports a leader.
           summary: 'No node of {{ $labels.cluster }} reports a leader, so writes and reads fail.'
           description: Start the voters that are down, or repair the network between them; kvorum status shows which are down.
 
@@ -23,6 +25,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          condition: No nodes are discovered, or none of a cluster that was seen in the last day.
           summary: 'Prometheus discovers no node of {{ or $labels.cluster "any kvorum cluster" }}.'
           description: Start the nodes, or repair the service discovery; silence this for a day after retiring a cluster.
 
@@ -32,6 +35,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          condition: Requests are rejected for memory_full, disk_full or busy.
           summary: '{{ $labels.cluster }} rejects {{ $value | printf "%.2f" }} requests per second: {{ $labels.reason }}.'
           description: For memory_full delete keys or raise the limit; for disk_full free disk space; for busy reduce the requests in flight.
 
@@ -41,6 +45,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: A node is down or not ready.
           summary: '{{ $labels.instance }} of {{ $labels.cluster }} does not respond, or cannot serve clients.'
           description: Start the node; if it runs, its /readyz shows what it is waiting for.
 
@@ -54,6 +59,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: A member lags by more than 5 s, or is silent.
           summary: '{{ $labels.peer }} of {{ $labels.cluster }} is more than 5 s behind its leader, or does not respond to it.'
           description: Check the process, disk and network of the member; restart no other node until it has caught up.
 
@@ -68,6 +74,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: There were three unplanned leader changes in 15 minutes.
           summary: '{{ $labels.cluster }} has lost its leader {{ $value | printf "%.0f" }} times in 15 minutes.'
           description: Read the reasons in the logs ("no leader"); on slow disks or links start all nodes with a longer --heartbeat.
 
@@ -80,6 +87,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: The free space is below 10 %, or below 128 MiB plus twice the size of the snapshots.
           summary: '{{ $labels.instance }} of {{ $labels.cluster }} has {{ $value | humanize1024 }}B of disk space left.'
           description: Free or add space in the file system of --data-dir; never delete files of the log or snapshots.
 
@@ -90,6 +98,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: The alarm memory-nearly-full or memory-full is raised.
           summary: 'The data of {{ $labels.cluster }} uses more than 80 % of its limit, and no key may be evicted.'
           description: Delete keys, set a maxmemory-policy, or raise maxmemory or --memory; kvorum status shows which limit applies.
 
@@ -99,6 +108,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: The median sync takes more than 100 ms.
           summary: 'Most syncs of the log take more than 100 ms on {{ $labels.instance }} of {{ $labels.cluster }}.'
           description: Find what else uses the disk (iostat -x), or move --data-dir to a faster one.
 
@@ -108,6 +118,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: The event loop is blocked more than half of the time.
           summary: '{{ $labels.instance }} of {{ $labels.cluster }} has a blocked event loop {{ $value | humanizePercentage }} of the time.'
           description: Look for long commands with SLOWLOG GET; if there are none, check the CPU limit and swapping.
 
@@ -117,6 +128,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          condition: The alarm backup-overdue is raised.
           summary: 'A scheduled backup of {{ $labels.cluster }}, or the archive of its log, is overdue.'
           description: Run kvorum status for the age and the errors, and kvorum doctor to test --backup-to.
 
@@ -126,6 +138,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: A slot migration has failed.
           summary: 'A slot migration to {{ $labels.cluster }} has failed; the slots stay with the source shard.'
           description: Read the reason in kvorum shard status, and retry the migration.
 
@@ -138,6 +151,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: A slot migration has copied nothing for 5 minutes.
           summary: 'A slot migration to {{ $labels.cluster }} has copied nothing for 5 minutes.'
           description: Run kvorum shard status, which shows what the migration is waiting for.
 
@@ -148,6 +162,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          condition: The alarm transaction-open is raised.
           summary: 'A transaction across shards stays open in {{ $labels.cluster }}, so requests for its slots fail.'
           description: Run kvorum status, which names the coordinator shard; start that shard, or repair the network to it.
 
@@ -157,6 +172,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          condition: The alarm live-transfer is raised.
           summary: 'A live import or export of {{ $labels.cluster }} has stopped or is far behind, or the data has moved to Redis.'
           description: Run kvorum status, which shows the cause and the command that continues or ends the transfer.
 
@@ -167,5 +183,6 @@ groups:
         labels:
           severity: '{{ if eq $labels.level "error" }}critical{{ else }}warning{{ end }}'
         annotations:
+          condition: An alarm is raised that no other alert covers.
           summary: '{{ $labels.instance }} of {{ $labels.cluster }} raises the alarm {{ $labels.alarm }}.'
           description: Run kvorum status, which shows the alarm with its figures and its remedy.

@@ -1,4 +1,9 @@
-/** Adds up the parts of a scan for memory, in the console's page and in `kvorum top`. */
+/**
+ * Adds up the parts of a scan for memory, in the console's page and in `kvorum top`.
+ *
+ * A prefix ends at the next `:` or `/`. In a name without these, such as `celery-task-meta-1`, it is a word
+ * without digits that ends in `-` or `_`. Keys that belong to no listed prefix appear as "other keys".
+ */
 import type { MemoryPart } from './key-tree.ts';
 import { Ranking, type Tally } from './ranking.ts';
 

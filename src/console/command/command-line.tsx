@@ -1,4 +1,10 @@
-/** Runs commands, and lists them with their replies. Neither is saved in browser storage. */
+/**
+ * Runs commands, and lists them with their replies. Neither is saved in browser storage.
+ *
+ * Tab completes a word, the arrow keys browse the history, and CLEAR clears the output. Flushes, and KEYS on
+ * more than 100,000 keys, ask for confirmation. Commands that need a connection, such as MULTI and SUBSCRIBE,
+ * are rejected, and BLPOP does not block.
+ */
 import type { VNode } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { nodeNameOf } from '../../server/node-name.ts';

@@ -1,4 +1,10 @@
-/** The key browser: a search and the tree of its keys, next to the open key. The URL holds both. */
+/**
+ * The key browser: a search and the tree of its keys, next to the open key. The URL holds both.
+ *
+ * So any view can be bookmarked: `#keys?db=2&match=user:*:cart&type=hash&key=user:42:cart`. A search is a
+ * prefix, or a SCAN pattern if it contains `*`, `?` or `[`. Names are grouped into folders at each `:` and
+ * `/`. Control characters and invalid UTF-8 are shown and edited as escapes, such as `\x1b`.
+ */
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';

@@ -1,6 +1,8 @@
 /**
  * Deletes many keys. The preview collects their names and versions, and the deletion sends exactly that list,
  * so it cannot affect a key that was created or changed later.
+ *
+ * It needs permission for DEL and EXISTS. Locks are deleted only if the type filter is Lock.
  */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';

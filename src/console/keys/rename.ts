@@ -1,4 +1,9 @@
-/** Renames a key, even into another hash slot of a cluster with shards. Never overwrites a key. */
+/**
+ * Renames a key, even into another hash slot of a cluster with shards. Never overwrites a key.
+ *
+ * Into another slot, the key is copied through the browser, which is not possible for streams and leased
+ * keys.
+ */
 import { ApiError, command } from '../base/api.ts';
 import { jsonOf } from '../base/bytes.ts';
 import { GONE, runIf, transaction } from './store.ts';

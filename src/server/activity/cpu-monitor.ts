@@ -5,6 +5,10 @@
  * V8 normally marks the heap on spare cores. Without them, a full collection all but stops a node under load
  * until it is complete. Earlier stalls can't predict that, because the first one is already many election
  * timeouts long.
+ *
+ * The estimate is `COLLECTION_MS_PER_MIB` for each MiB of data, divided by the share of a core that the node
+ * gets: 20 s for 500 MiB and a quarter of a core. From two election timeouts on, it raises the alarm
+ * `cpu-short`, and the others wait that long (`raft/busy.ts`). So a node with little data gets no extra time.
  */
 import type { Clock } from '../clock.ts';
 import type { CpuUsage } from '../cpu-usage.ts';

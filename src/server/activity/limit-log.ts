@@ -1,6 +1,10 @@
 /**
  * Counts and logs how often the clients of this node hit the limits of `limits.ts`. It keeps only the latest
  * hit of each cause. Each cause is throttled separately, so that a frequent one cannot hide another.
+ *
+ * A line has the `count` of hits since the previous line, and the latest client. A transaction counts once.
+ * The client's node reports a hit, with two exceptions that the leader reports: dropping the unread replies
+ * of a proxy's client (without naming the client), and `watch_history`, because that EXEC has no error reply.
  */
 import type { Clock } from '../clock.ts';
 import { LogThrottle } from '../log-throttle.ts';

@@ -1,4 +1,10 @@
-/** Logs and counts the requests that block this node for a long time. */
+/**
+ * Logs and counts the requests that block this node for a long time.
+ *
+ * The warning has the command, its duration and its client; followers log the entry's index instead. On
+ * Linux, it names the cause if the process was paused or short of CPU. A second warning follows if a full
+ * garbage collection ran at the same time.
+ */
 import type { Logger } from 'pino';
 import { startOf } from '../resp/start-of.ts';
 import { type CpuClock, CpuMonitor } from './cpu-monitor.ts';

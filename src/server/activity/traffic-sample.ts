@@ -1,4 +1,11 @@
-/** Counts commands by client, name and key where they arrive, because only that node knows their client. */
+/**
+ * Counts commands by client, name and key where they arrive, because only that node knows their client.
+ *
+ * So a client of a proxy appears once, with its own address. An HTTP request counts as the commands that it
+ * stands for. The ranking by bytes of replies and messages omits HTTP watches, and HTTP responses that began
+ * before the sample. Only the first 1,000 keys of a command count, and a key's name is truncated after 512
+ * bytes.
+ */
 import type { CommandSpec } from '../../store/command.ts';
 import { Ranking } from '../ranking.ts';
 import { sumOfTraffic, type Traffic, type TrafficClient, type TrafficKey } from '../traffic.ts';

@@ -2,6 +2,9 @@
  * The server side of the console. The page (`src/console`) uses the public API for keys, commands and
  * members. This folder adds the page's files, and routes for what the API does not provide. Each node keeps
  * its own history, timeline and slow log; the node that serves a page fetches those of the other nodes.
+ *
+ * The pages Overview, Shards, Timeline, Hot keys, Traffic, Clients and Slow log work without a leader. A
+ * node's memory is shown as the resident memory of its process without mapped files, against its `--memory`.
  */
 import type { FastifyInstance } from 'fastify';
 import { privateBytes } from '../../memory/process-memory.ts';

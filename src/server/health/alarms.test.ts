@@ -1,10 +1,9 @@
-import { readFileSync } from 'node:fs';
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
 import { asNodeId } from '../../raft/types.ts';
 import type { Cause } from '../../transport/identity.ts';
 import { AlarmLog } from './alarm-log.ts';
-import { ALARM_KINDS, type AlarmFacts, alarmsOf } from './alarms.ts';
+import { type AlarmFacts, alarmsOf } from './alarms.ts';
 import type { MemberStatus } from '../status.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { ManualClock } from '../testing/clock.ts';
@@ -281,13 +280,6 @@ test('the leader reports overdue transactions by coordinator, with a remedy that
   expect(remedies(facts({ openTransactions, downShards }))).toMatch(/^start a majority of the nodes of s3,/);
   expect(said(facts({ openTransactions }, { role: 'follower' }))).toEqual([]);
   expect(said(facts({ openTransactions, isRestoredShard: true })).join()).not.toContain('transaction-open');
-});
-
-test('every alarm has a row in the monitoring docs', () => {
-  const rows = readFileSync('docs/operations/monitoring.md', 'utf8').matchAll(
-    /^\| `([\w-]+)` \| (?:error|warning) \|/gm,
-  );
-  expect(Array.from(rows, ([, name]) => name)).toEqual(ALARM_KINDS.map(({ name }) => name));
 });
 
 test('one line is logged when an alarm is raised and one when it clears', () => {

@@ -110,7 +110,14 @@ const CLOCK_SKEW_MS = 500;
 
 const SIZES = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
-type Rule = Pick<Alarm, 'name' | 'level'> &
+interface AlarmKind extends Pick<Alarm, 'name' | 'level'> {
+  /** The alarm's description in the reference. Run `npm run docs` after a change. */
+  readonly meaning: string;
+  /** The page that says more, as a path from the repository's root. */
+  readonly see?: string;
+}
+
+type Rule = AlarmKind &
   (
     | {
         /** Returns `null` if the alarm is not active. */
@@ -128,6 +135,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'removed',
     level: 'error',
+    meaning: 'the node is no longer a member',
     message: ({ status }) =>
       status.state === 'removed'
         ? 'this node was removed from the cluster, and its id is never used again'
@@ -138,6 +146,9 @@ const RULES: readonly Rule[] = [
   {
     name: 'stuck',
     level: 'error',
+    meaning:
+      'the node applies no entries, because a request crashes it or was skipped after it had applied it',
+    see: 'docs/operations/recovery.md#a-request-crashes-a-node',
     message: ({ status: { stuck } }) => {
       if (stuck === undefined) return null;
       const cause =
@@ -151,6 +162,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'no-leader',
     level: 'error',
+    meaning: 'reads and writes are unavailable',
     message: ({ status, leaderlessMs, ...facts }) => {
       if (status.state !== 'member' || leaderlessMs < gracePeriodMs(facts)) return null;
       const voters = votersOf(status);
@@ -174,6 +186,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'no-data-yet',
     level: 'error',
+    meaning: 'the node has joined, but no leader has reached it',
     message: ({ status, leaderlessMs, ...facts }) =>
       status.state === 'joining' && leaderlessMs >= gracePeriodMs(facts)
         ? `this node has joined the cluster, but no leader has reached it for ${seconds(leaderlessMs)}`
@@ -184,6 +197,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-nearly-full',
     level: 'error',
+    meaning: 'writes are rejected while this node leads',
+    see: 'docs/operations/recovery.md#a-full-disk',
     message: ({ disk: { freeBytes, neededBytes, outage, usage = null }, status }) => {
       if (!status.diskLow) return null;
       const users = usage === null ? '' : `; in use: ${usage}`;
@@ -198,6 +213,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-stuck',
     level: 'error',
+    meaning: 'the disk has completed no write for an election timeout',
     message: ({ diskStuckMs, disk: { outage } }) =>
       diskStuckMs === 0 || outage
         ? null
@@ -208,6 +224,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'memory-full',
     level: 'error',
+    meaning: '97 % of the memory limit for data is used, and no key can be evicted',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
       limitBytes > 0 && usedBytes > limitBytes * MEMORY_FULL && !evicts
         ? `the memory for keys and values is full: writes that need more are rejected (${sizeOf(usedBytes)} of ${sizeOf(limitBytes)})`
@@ -217,6 +234,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'recovering',
     level: 'error',
+    meaning: 'the node has lost acknowledged entries, and does not vote',
+    see: 'docs/operations/recovery.md#the-recovering-state',
     message: ({ status }) =>
       status.recovering
         ? 'this node has lost entries that its leader knows it had: its disk has failed, or its data directory is an old copy. It ' +
@@ -227,6 +246,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'different-data',
     level: 'error',
+    meaning: 'two members hold different data',
+    see: 'docs/operations/recovery.md#nodes-that-hold-different-data',
     messageOf: ({ id }, { status }) =>
       status.differing.includes(id)
         ? `${status.id} and ${id} hold different data, which must never happen`
@@ -238,6 +259,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'shard-restored',
     level: 'error',
+    meaning: 'this shard has old data, and serves no keys',
+    see: 'docs/operations/recovery.md#old-copies',
     message: ({ isRestoredShard }) =>
       isRestoredShard
         ? 'this shard was restored or recovered, or is an old copy, and may have given slots away since: it serves no key'
@@ -248,6 +271,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'shard-unreachable',
     level: 'error',
+    meaning: 'another shard has been silent or without a leader for four election timeouts',
     message: ({ downShards, ...facts }) =>
       downShards
         .filter(({ downMs }) => downMs >= SHARD_GRACE_FACTOR * gracePeriodMs(facts))
@@ -262,6 +286,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'transaction-open',
     level: 'error',
+    meaning: 'a transaction keeps slots locked for 4 s beyond its lock timeout',
+    see: 'docs/operations/recovery.md#transactions-that-stay-open',
     message: (facts) =>
       Array.from(overdueByCoordinator(facts), ([coordinator, overdue]) => {
         const count = countOf(overdue.flatMap(({ slots }) => slots));
@@ -281,6 +307,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'member-too-small',
     level: 'warning',
+    meaning: 'a member has too little memory for the data; the message names the `--memory` that it needs',
+    see: 'docs/operations/membership.md#a-node-with-less-memory',
     messageOf: ({ id }, { status, memoryShortage }) =>
       status.role === 'leader' || id === status.id ? memoryShortage(id) : null,
     remedyOf: () =>
@@ -289,6 +317,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'memory-nearly-full',
     level: 'warning',
+    meaning: '80 % of the memory limit for data is used, and no key can be evicted',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
       usedBytes > limitBytes * MEMORY_NEARLY_FULL && usedBytes <= limitBytes * MEMORY_FULL && !evicts
         ? `keys and values use ${sizeOf(usedBytes)} of the ${sizeOf(limitBytes)} that they may use`
@@ -298,6 +327,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'backup-failing',
     level: 'warning',
+    meaning: 'this node cannot use the backup location',
+    see: 'docs/operations/backup.md#when-scheduled-backups-fail',
     message: ({ status: { backup } }) =>
       typeof backup?.problem === 'string' ? `scheduled backups fail: ${backup.problem}` : null,
     remedy:
@@ -306,6 +337,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'backup-retention',
     level: 'warning',
+    meaning: 'backups were removed early, because the data needs their space',
+    see: 'docs/operations/backup.md#space-for-backups',
     message: ({ status: { backup } }) => backup?.shortened ?? null,
     remedy:
       'set --backup-to to other storage, enlarge the disk, or lower --backup-keep; kvorum doctor estimates the space',
@@ -313,6 +346,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'backups-newer',
     level: 'warning',
+    meaning: 'this node has newer backups than those that were restored',
+    see: 'docs/operations/backup.md#if-a-node-has-newer-backups',
     message: ({ status: { backup } }) => backup?.newer ?? null,
     remedy:
       'restore again from that folder, or add its keys with kvorum import; to end this alarm, move the folder out of the backup location (docs/operations/backup.md)',
@@ -320,6 +355,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'backup-overdue',
     level: 'warning',
+    meaning: 'the newest backup or archived write is too old',
+    see: 'docs/operations/backup.md#when-scheduled-backups-fail',
     message: ({ status: { backup } }) => backup?.overdue ?? null,
     remedy:
       'check the other alarms of all nodes, and try --backup-to with kvorum doctor; if backups take too long, raise --backup-every',
@@ -327,6 +364,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'clock-off',
     level: 'warning',
+    meaning: "this node's clock is 0.5 s or more off the majority's",
     message: ({ status: { clockOffsetMs: offset } }) =>
       Math.abs(offset) >= CLOCK_SKEW_MS
         ? `the clock of this node is ${(Math.abs(offset) / 1000).toFixed(1)} s ${offset > 0 ? 'ahead of' : 'behind'} those of a majority`
@@ -337,6 +375,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'time-ahead',
     level: 'warning',
+    meaning: 'the clocks were set back, and log time is 0.5 s or more ahead of them',
     message: ({ timeAheadMs, status: { role } }) =>
       role === 'leader' && timeAheadMs >= CLOCK_SKEW_MS
         ? `the clocks were set back: keys expire by the time of the log, which is ${(timeAheadMs / 1000).toFixed(1)} s ahead of the clocks`
@@ -348,6 +387,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'cpu-short',
     level: 'warning',
+    meaning: 'the node has too little CPU for its data, so its failure would be detected later',
+    see: 'docs/operations/troubleshooting.md#too-little-cpu',
     message: ({ expectedStallMs, status: { id } }) =>
       expectedStallMs(id) === 0
         ? null
@@ -357,6 +398,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-slow',
     level: 'warning',
+    meaning: 'syncs take much longer than on the other connected voters',
     message: ({ slowSyncs }) =>
       slowSyncs === null
         ? null
@@ -366,6 +408,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'certificate-expiring',
     level: 'warning',
+    meaning: 'a certificate must be renewed',
+    see: 'docs/operations/tls.md#renew-certificates',
     message: ({ status: { tls } }) =>
       tls?.expiring === true
         ? `the certificate of ${tls.expiresFirst === 'ca' ? 'the CA' : 'this node'} is valid only until ${new Date(tls.expiresAt).toISOString()}: after that no client or node can connect`
@@ -376,12 +420,15 @@ const RULES: readonly Rule[] = [
   {
     name: 'certificate-not-loaded',
     level: 'warning',
+    meaning: 'changed TLS files are unusable, so the previous ones stay in use',
     message: ({ status: { tls } }) => tls?.problem ?? null,
     remedy: 'correct the TLS files before the next start; until then the node uses the last good ones',
   },
   {
     name: 'plain-allowed',
     level: 'warning',
+    meaning: 'the switch to TLS is not finished',
+    see: 'docs/operations/tls.md#from-plain-text-to-tls',
     message: ({ status: { tls } }) =>
       tls?.plain
         ? `connections without TLS are allowed: ${tls.plain.connections} open${tls.plain.from === null ? '' : `, the oldest from ${tls.plain.from}`}`
@@ -391,6 +438,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'file-invalid',
     level: 'warning',
+    meaning: 'the node would not start with its edited configuration file',
+    see: 'docs/operations/configuration-file.md',
     message: ({ status: { file } }) =>
       file?.problem ? `the node would not start with its configuration file: ${file.problem}` : null,
     remedy: 'correct the file before the next start',
@@ -398,6 +447,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'restart-needed',
     level: 'warning',
+    meaning: 'a setting of the node has changed in that file since the start',
     message: ({ status: { file } }) =>
       file?.changed.length
         ? `these settings have changed since the node started: ${file.changed.join(', ')}`
@@ -407,6 +457,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'file-differs',
     level: 'warning',
+    meaning: 'the cluster has other users or replicated settings than that file',
+    see: 'docs/operations/configuration-file.md#settings-of-the-cluster-and-users',
     message: ({ status: { file } }) => file?.differences.join('; ') || null,
     remedy:
       'a file sets up only a new cluster, so update the file, or change the cluster with CONFIG SET or ACL SETUSER',
@@ -414,18 +466,24 @@ const RULES: readonly Rule[] = [
   {
     name: 'settings-differ',
     level: 'warning',
+    meaning: 'members differ in a setting that must match',
+    see: 'docs/reference/configuration.md#what-must-be-the-same-on-every-node',
     messageOf: ({ id }, { settingsDifference }) => settingsDifference(id),
     remedyOf: () => 'start all nodes with the same values; to change the password, use ACL SETUSER default',
   },
   {
     name: 'shard-settings-differ',
     level: 'warning',
+    meaning: 'shards differ in a setting that must match',
+    see: 'docs/operations/shards.md#from-one-shard-to-two',
     message: ({ shardDifferences }) => shardDifferences[0] ?? null,
     remedy: 'start the nodes of all shards with the same values; kvorum shard status compares all shards',
   },
   {
     name: 'address-outdated',
     level: 'warning',
+    meaning: 'a member is reachable only through `--peers`',
+    see: 'docs/operations/membership.md#change-a-nodes-address',
     messageOf: ({ id, url, connected }, { agreedUrl }) => {
       const agreed = agreedUrl(id);
       return connected && agreed !== null && agreed !== url
@@ -438,6 +496,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'member-silent',
     level: 'warning',
+    meaning: 'a member has not responded for two election timeouts',
     messageOf: ({ id, silentMs, problem }, facts) =>
       facts.status.role === 'leader' &&
       silentMs !== null &&
@@ -449,6 +508,9 @@ const RULES: readonly Rule[] = [
   {
     name: 'member-behind',
     level: 'warning',
+    meaning:
+      'a voter has responded for 10 s, but has acknowledged nothing in that time, or is too far behind to be ready',
+    see: 'docs/operations/monitoring.md#nodes-that-fall-behind',
     messageOf: ({ id, connected, role, match, lagMs, behindMs = 0 }, { status, responsiveMs }) => {
       // Time during which the member was unreachable does not count.
       if (!connected || role !== 'follower' || lagMs === null || responsiveMs(id) < BEHIND_MS) return null;
@@ -464,6 +526,8 @@ const RULES: readonly Rule[] = [
   {
     name: 'live-transfer',
     level: 'warning',
+    meaning: 'a live import or export needs an operator',
+    see: 'docs/reference/metrics.md#live-transfers',
     message: ({ status: { transfer, role } }) =>
       transfer?.problem && role === 'leader' ? transfer.summary : null,
     remedy: ({ status: { transfer } }) => (transfer === undefined ? '' : transferRemedy(transfer)),
@@ -471,19 +535,22 @@ const RULES: readonly Rule[] = [
   {
     name: 'upgrade-under-way',
     level: 'warning',
+    meaning: 'members that are older or disconnected block an upgrade',
+    see: 'docs/operations/upgrading.md',
     message: ({ status }) => upgradeMessage(status, true),
     remedy: `start this release (${VERSION}) on them; remove members that do not come back`,
   },
   {
     name: 'upgrade-to-finalize',
     level: 'warning',
+    meaning: 'all members are upgraded, but the upgrade is not finalized',
     message: ({ status }) => upgradeMessage(status, false),
     remedy: 'when no node has to return to the previous release any more, run kvorum cluster finalize',
   },
 ];
 
-/** The name and level of every possible alarm; each has a row in docs/operations/monitoring.md. */
-export const ALARM_KINDS: readonly Pick<Alarm, 'name' | 'level'>[] = RULES;
+/** Every possible alarm, for the metrics and the reference. */
+export const ALARM_KINDS: readonly AlarmKind[] = RULES;
 
 /** Returns the active alarms, the most severe first. */
 export function alarmsOf(facts: AlarmFacts): Alarm[] {

@@ -4,7 +4,7 @@ import { STALLED_ELECTIONS } from '../../raft/election.ts';
 import type { Node } from '../../raft/node.ts';
 import type { Effect, Event, NodeId, Term } from '../../raft/types.ts';
 
-/** Why a node has lost its leader; docs/operations/monitoring.md explains each. */
+/** Why a node has lost its leader; `../metrics/table.ts` explains each. */
 const REASONS = [
   'handover',
   'unfit',
@@ -16,8 +16,8 @@ const REASONS = [
   'paused',
   'unknown',
 ] as const;
-type Reason = (typeof REASONS)[number];
-type Loss = readonly [reason: Reason, text: string];
+export type LossReason = (typeof REASONS)[number];
+type Loss = readonly [reason: LossReason, text: string];
 
 /** The most recently logged leader and term. */
 interface Leadership {
@@ -40,9 +40,9 @@ export class LeadershipLog {
   #leaderlessSince: number | null;
   /** The most recent long pause of this process, in which it was suspended or its event loop was blocked. */
   #pause = { ms: 0, endedAt: Number.NEGATIVE_INFINITY };
-  readonly #changes = new Map<Reason, number>(REASONS.map((reason) => [reason, 0]));
+  readonly #changes = new Map<LossReason, number>(REASONS.map((reason) => [reason, 0]));
   /** The term of the most recently lost leader, and why it was lost. */
-  #lost: { readonly term: Term; readonly reason: Reason } | null = null;
+  #lost: { readonly term: Term; readonly reason: LossReason } | null = null;
 
   constructor(node: Node, logger: Logger) {
     this.#node = node;

@@ -12,6 +12,25 @@ const STALLED_MS_MAX = 300_000;
 
 type Problem = NonNullable<TransferStatus['problem']>;
 
+/** When each problem is reported, and what to do, for the reference. */
+export const TRANSFER_PROBLEMS: Readonly<Record<Problem, readonly [when: string, remedy: string]>> = {
+  silent: ['the command has not reported for 10 s', 'run `--follow` again'],
+  behind: [
+    'the target is more than a minute behind, for example because Redis is unreachable',
+    'read the output of the command',
+  ],
+  stalled: ['the full copy of an import has added no data for 5 minutes', 'read the output of the command'],
+  cutover: ['a cutover has been open for 2 minutes', 'run `--cutover` again, or `--undo`'],
+  diverged: [
+    'the target is no longer a copy of the source',
+    "run `--follow --replace`, which deletes the target's data",
+  ],
+  moved: [
+    'the cluster is read-only after the cutover of an export',
+    'shut it down, or run `kvorum export --abandon`',
+  ],
+};
+
 export class TransferHealth {
   /** The size of the data during the full copy of an import, and since when it has had that size. */
   #copied: { readonly bytes: number; readonly since: number } | null = null;

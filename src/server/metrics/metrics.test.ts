@@ -101,15 +101,17 @@ test('alert rules, dashboard and docs name only metrics that are served', async 
   const ofPeers = METRICS.filter(({ labels }) => labels?.includes('peer')).map(({ name }) => name);
   const served = new Set([...ofPeers, ...series.map((each) => each.replace(/\{.*/, ''))]);
   const rules = readFileSync('deploy/prometheus/alerts.yml', 'utf8');
-  const page = readFileSync('docs/operations/monitoring.md', 'utf8');
-  const all = rules + page + readFileSync('deploy/grafana/kvorum.json', 'utf8');
+  const pages = ['monitoring', 'troubleshooting'].map((name) =>
+    readFileSync(`docs/operations/${name}.md`, 'utf8'),
+  );
+  const all = rules + pages.join('') + readFileSync('deploy/grafana/kvorum.json', 'utf8');
   const names = all.match(/\b(?:kvorum|process)_\w+/g)!;
   expect(names.filter((name) => !served.has(name) && !served.has(`${name}_bucket`))).toEqual([]);
   const text = series.join('\n');
   for (const [, label, values = ''] of all.matchAll(/\b(reason|alarm|role)[=!]~?\\?"([\w|-]+)/g))
     for (const value of values.split('|')) expect(text).toContain(`${label}="${value}"`);
-  for (const [, reason] of text.matchAll(/reason="(\w+)"/g)) expect(page).toContain(`| \`${reason}\` |`);
-  expect(page.match(/(?<=^\| `)Kvorum\w+/gm)).toEqual(rules.match(/(?<=alert: )\w+/g));
+  const reference = readFileSync('docs/reference/metrics.md', 'utf8');
+  for (const [, reason] of text.matchAll(/reason="(\w+)"/g)) expect(reference).toContain(`| \`${reason}\` |`);
 });
 
 test('a starting node serves the metrics that it already has', async () => {

@@ -13,8 +13,11 @@ import { lockStatistics } from '../locks/lock-statistics.ts';
 import type { PortContext } from '../commands/context.ts';
 import { commandTable } from '../commands/table.ts';
 import type { Driver } from '../engine/driver.ts';
+import type { RejectionReason } from '../errors.ts';
 import { ALARM_KINDS } from '../health/alarms.ts';
+import type { LossReason } from '../health/leadership-log.ts';
 import { downShards } from '../health/other-shards.ts';
+import type { TransactionCounts } from '../shards/admin/status-types.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { MemberStatus, NodeStatus } from '../status.ts';
 import { VERSION } from '../version.ts';
@@ -40,6 +43,8 @@ export interface Metric extends Description {
   readonly resets?: true;
   /** Series that exist before `read` returns them. */
   readonly initial?: Reading;
+  /** The meaning of each value of the label `reason`, and the heading of their table in the reference. */
+  readonly reasons?: { readonly title: string; readonly meanings: Readonly<Record<string, string>> };
   readonly read: (facts: MetricFacts) => Reading;
 }
 
@@ -119,6 +124,22 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     name: 'kvorum_leader_changes_total',
     labels: ['reason'],
     help: 'Changes of leader, by the reason that this node saw. The first leader after a start is not counted.',
+    reasons: {
+      title: 'Reasons for leader changes',
+      meanings: {
+        handover:
+          'the leader was stopped or removed, or transferred leadership on request or to a preferred leader',
+        unfit: 'it transferred leadership because its disk was full or slow, or its clock was skewed',
+        leader_gone: 'its process exited',
+        leader_silent: 'it sent nothing for an election timeout',
+        no_majority: 'this node led, and no majority responded',
+        disk_stuck: 'this node led, and its disk completed no write',
+        stalled:
+          'this node led, and the voters responded but acknowledged nothing, as on links that drop large packets',
+        paused: 'this process was paused',
+        unknown: 'this node only saw a later term; check the others',
+      } satisfies Record<LossReason, string>,
+    },
     read: ({ driver }) => driver?.leadership.changes,
   },
   {
@@ -224,6 +245,22 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     name: 'kvorum_refused_requests_total',
     labels: ['reason'],
     help: 'Writes and other requests that were rejected, counted on the node that received them.',
+    reasons: {
+      title: 'Reasons for rejected requests',
+      meanings: {
+        memory_full:
+          '`OOM`: the data has reached its limit, a request needs more memory than is free, or the memory for subscriptions and watchers is full',
+        disk_full: "`OOM`: the leader's disk is nearly full, or no majority has enough space",
+        busy: '`BUSY`: too many bytes of requests or replies are in flight',
+        no_leader:
+          '`CLUSTERDOWN`: the node knows no leader of its own shard, or of the shard that owns the key',
+        not_ready:
+          '`LOADING` or `CLUSTERDOWN`: the node is starting, joining, stuck or removed, or its shard was restored and may no longer own its slots',
+        redirected: '`MOVED`: normal after a leader change',
+        unauthenticated: '`NOAUTH` or `WRONGPASS`: a missing or wrong password; HTTP is not counted',
+        forbidden: '`NOPERM`: a missing permission',
+      } satisfies Record<RejectionReason, string>,
+    },
     read: ({ driver }) => driver?.activity.rejections.byReason,
   },
   {
@@ -522,6 +559,15 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     name: 'kvorum_transactions_aborted_total',
     labels: ['reason'],
     help: 'Aborted attempts of the transactions that this node has received. Most are retried.',
+    reasons: {
+      title: 'Reasons for aborted transactions',
+      meanings: {
+        conflict: 'a slot was locked or had migrated; retried',
+        unavailable: 'a shard did not respond; retried for a few seconds',
+        timeout: 'the lock timeout passed; retried with a longer one',
+        rejected: 'the client got an error, for example because memory is full',
+      } satisfies Record<keyof TransactionCounts['aborted'], string>,
+    },
     read: ({ shards }) => shards && Object.entries(shards.transactions.statistics.aborted),
   },
   {

@@ -2,6 +2,11 @@
  * The prices of common operations for `Meter.work`, in steps of one to two nanoseconds. They decide what a
  * log entry does, so change them only with a new entry format. `test/support/steps/main.ts` compares them
  * with CPU time.
+ *
+ * A command pays for the elements and bytes that it visits. For example, ZUNIONSTORE of two sets with 100,000
+ * members each takes about 650 million steps. The empty parts of a bitmap that was built with SETBIT,
+ * BITFIELD or BITOP cost almost nothing. A request pays only once for counting a large HyperLogLog, unless it
+ * changes it.
  */
 import { meter } from './meter.ts';
 

@@ -8,6 +8,9 @@
  *
  * Estimates come from the applied data. Writes that are not applied yet may be about to put a large value
  * under any key, so while there are such writes, every slow request is assumed to visit that value.
+ *
+ * Each slice is a commit, and holds at most `SLICE_SHARES` slow commands. A script is estimated from its
+ * earlier runs, so a new one takes a few commits more at first.
  */
 import { Backlog, HEAVY_STEPS, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
 import type { Slice, SliceTimer, WriteBatch } from '../batching/batch.ts';
