@@ -36,7 +36,7 @@ const CLIENT_HEAD = `# API reference of the client
 <!-- Written by scripts/api-docs.ts from the comments in src/client and src/common: change them there, then run npm run docs. -->
 
 This page lists the exports of \`kvorum/client\` for [\`connect()\`](../guides/connect.md). The errors, \`Encoding\`, \`RangeOptions\` and the other
-types are [those of the library](api.md). The function \`watch\` is described with [the HTTP API](../guides/watch.md#from-nodejs).
+types are [those of the library](api.md). The function \`watch\` is described with [the HTTP API](../guides/http.md#from-nodejs).
 
 `;
 

@@ -12,7 +12,11 @@ export interface ViewOptions<E> {
   prefix?: Bytes;
   /**
    * `text`, `bytes`, `json`, `v8` or an `Encoding`. `v8` is Node's serializer, which keeps dates, maps,
-   * sets, bigints and buffers. Default: that of the parent.
+   * sets, bigints and buffers. Use it only for applications on the same runtime. It can encode equal values
+   * as different bytes, so such a view rejects sets and `list.remove`, and its `compareAndSet` compares
+   * decoded values. With other encodings, sets and `compareAndSet` compare the bytes. `json` rejects `Map`,
+   * `Set`, `bigint`, `NaN` and `Infinity`, and reads a `Date` back as a string. To Redis commands, encoded
+   * values are strings, not `JSON.*` documents. Default: that of the parent, or `text`.
    */
   encoding: E;
 }

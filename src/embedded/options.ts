@@ -52,7 +52,9 @@ export interface StoreOptions {
   lockTimeout?: number | undefined;
   /**
    * Whether to only read the directory, which another process may write to meanwhile. Takes no lock. Writes
-   * are rejected with `INVALID_OPTION`. Default: false.
+   * are rejected with `INVALID_OPTION`. A watcher keeps the process alive, and gets `clear` if the store
+   * reloads a snapshot. If a poll fails, the store keeps its state, warns once (`KVORUM_REFRESH`) and
+   * retries. Default: false.
    */
   readOnly?: boolean | undefined;
   /**
@@ -112,7 +114,8 @@ export interface StoreOptions {
   /**
    * Compression of strings written by `set`, batches and transactions, in memory and on disk. Applies to
    * values of at least `valueCompressionMinSize` bytes that become shorter. All calls return the original
-   * string. Default: `none`.
+   * string. Strings that `execute` or `load` has written or modified are not compressed. The option can
+   * change between runs. Default: `none`.
    */
   valueCompression?: Compression | undefined;
   /** Minimum bytes of a value for `valueCompression`: 1 to 512 MiB − 24. Default: 1024. */

@@ -9,6 +9,9 @@
  * A cell that a spreadsheet would run as a formula gets an apostrophe in front. In other programs' files such
  * an apostrophe may be data, so an import must recognise an export. It does so by the quoting of the header,
  * which makes no difference to other readers: every name is in quotes except the first.
+ *
+ * A formula is a cell that starts with `=`, `+`, `-`, `@`, a tab or a line break, except a negative number.
+ * Files have a byte order mark and CR LF line endings.
  */
 import { isUtf8 } from 'node:buffer';
 import { valueOf } from '../store/rdb/restore.ts';

@@ -3,6 +3,10 @@
  *
  * Nothing is guessed: the first row must name the key column, unless the user specifies that there is no
  * header. The delimiter is the one that splits the first row so that this name is found.
+ *
+ * A first line such as `sep=;` overrides that delimiter. Quoting follows RFC 4180. Column names are
+ * case-insensitive, and spaces around them are ignored, but the file is rejected if the column's cells have
+ * such spaces too. Suspicious cells, such as a last row named `Total`, cause a warning.
  */
 import { isUtf8 } from 'node:buffer';
 import type { CsvError } from 'csv-parse';

@@ -5,6 +5,9 @@
  * exit. The file is replaced atomically, so it always holds either the old or the new state. If its format
  * can't represent something (JSON has no lists and no expiry times), saving fails instead of dropping data. A
  * file whose name ends in `.rdb` can hold everything.
+ *
+ * Unlike on a server, replies have no quotes or types, KEYS sorts its result, and DELETE replies OK instead
+ * of a count.
  */
 import { stat } from 'node:fs/promises';
 import { StoreError } from '../../files/errors.ts';

@@ -2,6 +2,9 @@
  * Non-interactive mode: runs lines from a pipe, or one command from the command line. Replies go to stdout,
  * and errors go to stderr with their line number, so that a program reads only replies. With `--json` both go
  * to stdout, one line for each command.
+ *
+ * An error inside the reply to EXEC stays on stdout. A line with an unclosed quote is an error and does not
+ * consume the rest of the script, whereas at the prompt it continues on the next line.
  */
 import type { Json } from '../../server/json-reply.ts';
 import { CommandError } from '../../common/command-error.ts';

@@ -1,6 +1,8 @@
 /**
  * A script may set `KVORUM_URL` for its own purposes, and rely on the default address in a command. So a
  * command that writes does not choose between the two if they lead to different clusters.
+ *
+ * Reports, `lock` and `watch` always use the variable.
  */
 import { type Address, nameOf } from '../../resp-client/address.ts';
 import { CommandError } from '../../common/command-error.ts';

@@ -1,6 +1,11 @@
 /**
  * The node that is installed on this machine. Its configuration file, and the `kvorum.env` beside it, provide
  * the defaults of commands: they rank below flags and variables.
+ *
+ * A command that connects takes the address, the CA, the password of `default` and the cluster secret.
+ * `check`, `recover` and `restore` take the data directory, and the node's name and URL unless they get
+ * another directory. A command that reads a backup takes `memory`, and the variables for S3 unless the user
+ * has set credentials or an endpoint. `backup list`, `backup verify` and `restore` take the backup location.
  */
 import { accessSync, constants, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

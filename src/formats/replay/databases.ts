@@ -1,6 +1,9 @@
 /**
  * Maps the commands of a file to the databases of a target. Most commands affect only the selected database.
  * The exceptions are FLUSHALL, MOVE, COPY with DB, SWAPDB, and the function and script commands.
+ *
+ * An import of one database needs --lossy for SWAPDB, and for a MOVE or COPY into that database. One that
+ * merges all databases needs it for a command that would change or delete another database's key.
  */
 import type { Command } from '../commands.ts';
 import type { ReadCommand } from '../format.ts';

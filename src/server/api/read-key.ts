@@ -90,7 +90,8 @@ const schema = {
   ),
   response: {
     200: {
-      description: 'A string as its bytes, other types as JSON.',
+      description:
+        'A string as its bytes, which are text/plain only if that is the only type in Accept. Other types as JSON: a hash as an object, a list or set as an array, a sorted set as [[member, score], …], and a stream as [[id, [field, value, …]], …].',
       headers,
       content: { ...raw, 'application/json': { schema: {} } },
     },

@@ -50,7 +50,9 @@ const OF_KEY = strictObject(
     createVersion: { ...VERSION, description: 'The version that created the key; 0 for a missing key.' },
     value: BYTES,
     compare: {
-      ...text('How the version or value of the key compares with the given one; = if missing.'),
+      ...text(
+        'How the version or value of the key compares with the given one; = if missing. Values are compared as bytes. If the key holds no string, every comparison of its value is false.',
+      ),
       enum: ['=', '!=', '<', '>'],
     },
   },

@@ -1,4 +1,9 @@
-/** Stops an import when its target evicts keys, which a server does without any error. */
+/**
+ * Stops an import when its target evicts keys, which a server does without any error.
+ *
+ * The evicted key may be an imported one or one of the target's own. The check reads INFO at one node of each
+ * shard, and only warns if it cannot.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
 import { counted } from '../../files/plurals.ts';
