@@ -20,6 +20,61 @@ const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h:
 const TTL_MS_MIN = 1000;
 const DURATION_MS_MAX: number = 24 * 86_400_000;
 
+const JOB_HELP = `
+How commands run:
+  No shell interprets the command. For pipes or variables, use -- sh -c '...'.
+  The command inherits the open file descriptors and the environment. Arguments
+  and variables must be UTF-8.
+
+  The job is the command and the processes that it starts, even under timeout or
+  setsid: every process that is in the command's session or has inherited the
+  variable _KVORUM_JOB, and their descendants. Work that a service does for the
+  command, such as the container of docker run, is not part of the job.
+
+Signals and background processes:
+  When the command exits normally, a lock is released, and background processes
+  keep running without it. An interrupted job is stopped as a whole:
+  - SIGHUP, SIGINT, SIGQUIT and SIGTERM are forwarded to the job, and a lock is
+    kept until the job has exited.
+  - If a signal or timeout ends the command, the rest of the job gets SIGTERM.
+    kvorum recognizes this by the exit codes 124 and 129 to 192.
+  - In both cases, processes that outlive the command are killed after 20 % of
+    the lock's TTL. kvorum watch gives them two seconds.
+  - If either kvorum or its process job-watchdog is killed, even with SIGKILL,
+    the other kills the job.
+  SIGUSR1, SIGUSR2 and SIGWINCH are only forwarded. Ctrl-Z suspends the job and
+  the renewals, so the job is killed if it stays suspended until its lock is
+  about to expire.
+
+Processes that kvorum cannot stop:
+  - Only root can kill another user's process, such as one under sudo. kvorum
+    prints its id, and waits for it. Run kvorum itself under sudo instead.
+  - kvorum cannot find a daemon that leaves its parent and its session, and also
+    overwrites its environment, as redis-server --daemonize yes does. Run such a
+    program in the foreground.
+  - Without Linux's /proc, as on macOS, the job is only the command's process
+    group. Use timeout --foreground, which stays in that group.
+  - On Windows, kvorum starts no command, because it could not stop it. Use
+    WSL 2, or connect() from kvorum/client.
+
+Differences from running in a shell:
+  - The command can use the terminal through its standard streams, but cannot
+    open /dev/tty. The password prompts of sudo and ssh need that device, so use
+    keys or an askpass program.
+  - nohup has no effect, because Node.js resets ignored signals at startup. Use
+    setsid or a service manager.
+  - The input from kvorum watch is a socket, which cannot be opened as
+    /dev/stdin. Read the standard input directly, or use
+    -- sh -c 'cat | command'.
+  - Node.js raises the soft limit on open files to the hard limit, and the
+    command inherits it. To lower it, use
+    -- sh -c 'ulimit -Sn 1024; exec command'.
+  - If a real-time signal kills the command, the exit code can be 0, for example
+    with a setuid program. To get the right code, use
+    -- sh -c 'command; exit $?'.
+  - Without /proc, only the descriptors 0 to 2 are sure to be inherited. Open
+    other files in the command.`;
+
 export function lockCommand(): Command {
   const command = clientCommand('lock')
     .description(
@@ -111,7 +166,7 @@ export function databaseOption(): Option {
 }
 
 function clientCommand(name: string): Command {
-  const self = new Command(name);
+  const self = new Command(name).addHelpText('after', JOB_HELP);
   return self.addOption(databaseOption()).exitOverride(({ exitCode }) => {
     // The parser may have stopped at an option of the command, even at its -h.
     const isSeparatorMissing = lacksSeparator(self.parent?.args ?? [], self.options);

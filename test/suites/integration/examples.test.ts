@@ -1,4 +1,4 @@
-/** Runs every example that is a separate program, and checks its output. */
+/** Checks the output of the examples of the embedded store. `recipes.test.ts` runs those of a cluster. */
 import { resolve } from 'node:path';
 import { expect, test } from 'vitest';
 import { run } from '../../support/processes.ts';

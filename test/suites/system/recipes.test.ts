@@ -1,17 +1,20 @@
-/** Runs the programs of docs/guides/locks.md and recipes.md, as they are printed, against three nodes. */
+/** Runs the programs of docs/guides/locks.md and its recipes in examples/ against three nodes. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { urlOf } from '../../support/nodes/cluster.ts';
 import { hasPythonModule, hasTool, PYTHON } from '../../support/tools.ts';
-import { examplesOf, Reader } from '../../support/examples.ts';
+import { Reader, ROOT, sourcesOf } from '../../support/examples.ts';
 import { type Program, run } from '../../support/processes.ts';
 import { connectTo, suiteCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 
-const EXAMPLES = ['locks', 'recipes'].flatMap((name) => examplesOf(`docs/guides/${name}.md`));
 const cluster = suiteCluster(3);
 
-function recipe(title: string, language = 'ts', number = 1): string {
-  return EXAMPLES.filter((each) => each.section === title && each.language === language)[number - 1]!.source;
+/** Returns a file of examples/, or the first block of a language under a heading of the page. */
+function recipe(title: string, language = 'ts'): string {
+  if (title.endsWith('.ts')) return readFileSync(join(ROOT, 'examples', title), 'utf8');
+  return sourcesOf('docs/guides/locks.md', title, language)[0];
 }
 
 function start(title: string, ...args: string[]): Program {
@@ -55,7 +58,7 @@ async function expectInvoices(runOnce: () => Promise<string>): Promise<void> {
 
 const LOCK = 'A lock with a fencing token';
 
-test.each([LOCK, 'Leader election', 'Service discovery'])('"%s" takes at most ten lines', (title) => {
+test.each([LOCK, 'Leader election'])('"%s" takes at most ten lines', (title) => {
   expect(recipe(title).trimEnd().split('\n').length).toBeLessThanOrEqual(10);
 });
 
@@ -125,13 +128,13 @@ test('a waiting candidate survives a pause beyond its TTL, leaves on Ctrl-C, and
 });
 
 test('an instance registers again after a pause beyond its TTL, and disappears on Ctrl-C or when killed', async () => {
-  const client = startSource(recipe('Service discovery', 'ts', 2));
+  const client = start('service-discovery.ts');
   const sees = (line: string) =>
     until(`the instances "${line}"`, () => client.out.split('\n').at(-2) === line);
   await sees('');
-  const first = startWithTtl('Service discovery', SHORT_TTL_MS, 'a:1');
+  const first = startWithTtl('service-registration.ts', SHORT_TTL_MS, 'a:1');
   await sees('a:1');
-  const second = startWithTtl('Service discovery', LONG_TTL_MS, 'b:2');
+  const second = startWithTtl('service-registration.ts', LONG_TTL_MS, 'b:2');
   await sees('a:1 b:2');
   first.child.kill('SIGSTOP');
   await sees('b:2');
@@ -146,7 +149,7 @@ test('an instance registers again after a pause beyond its TTL, and disappears o
 
 test('the configuration watch follows changes across a failover', async () => {
   await call('SET', 'config/limit', '10');
-  const program = start('Configuration watch');
+  const program = start('configuration-watch.ts');
   await program.prints('{"limit":10}\n');
   await cluster.restart(await cluster.leader());
   await call('SET', 'config/limit', '20');
@@ -155,15 +158,15 @@ test('the configuration watch follows changes across a failover', async () => {
 });
 
 test('the counter counts each event once', async () => {
-  await Promise.all(['a', 'b', 'a', 'b'].map((id) => outputOf(start('An idempotent counter', id))));
-  expect(await outputOf(start('An idempotent counter', 'a'))).toBe('2\n');
+  await Promise.all(['a', 'b', 'a', 'b'].map((id) => outputOf(start('idempotent-counter.ts', id))));
+  expect(await outputOf(start('idempotent-counter.ts', 'a'))).toBe('2\n');
 });
 
 test('a second worker continues the queue after the first is killed', async () => {
   await call('RPUSH', '{mail}:queue', 'one', 'two');
-  const first = start('A work queue');
+  const first = start('work-queue.ts');
   await expect.poll(() => call('LLEN', '{mail}:queue')).toBe(0);
-  const second = start('A work queue');
+  const second = start('work-queue.ts');
   await first.stop();
   await call('RPUSH', '{mail}:queue', 'three');
   await second.prints('three');
