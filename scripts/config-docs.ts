@@ -70,7 +70,7 @@ unused pages against the data limit.
 ### Too little memory
 
 - A node does not start in a container or on a machine with less than 96 MiB, or with a heap below 32 MiB.
-- A [node that is too small for the data](../operations/membership.md#a-node-with-less-memory) does not become a voter, and causes no eviction.
+- A [node that is too small for the data](../operations/without-apply.md#a-node-with-less-memory) does not become a voter, and causes no eviction.
 - A node that is started with less memory than its data needs exits with code 1 and reports the required \`--memory\`. Its directory is not
   modified.
 
@@ -106,7 +106,7 @@ different \`--password\` instead: until the last restart, some would accept only
 
 By default, a node listens on a loopback address. It then needs no secrets, and is reachable only from its own machine. On any other address,
 including \`0.0.0.0\` and \`::\`, it needs both a cluster secret **and** a password. With \`--insecure\`, it starts without them and logs who has access.
-Traffic is encrypted only with [TLS](../operations/tls.md).
+Traffic is encrypted only with [TLS](../operations/without-apply.md#tls).
 
 For a cluster on several machines, give each node an address that the others can reach. A node logs a warning if its \`--host\` does not match the
 cluster's URLs. A cluster member that binds \`0.0.0.0\` or \`::\` also needs \`--announce\`, the address that redirects send clients to. To join a
@@ -122,7 +122,7 @@ a page tries to change the cluster, or to [read or write keys](../guides/http.md
 ## Signals and logging
 
 On \`SIGTERM\` or \`SIGINT\` (Ctrl-C), a node transfers leadership and completes the requests in flight. It
-[may take a snapshot](../operations/production.md#restarts-and-catching-up), and then exits with code 0. A second signal at least half a second later
+[may take a snapshot](../operations/setup.md#restarts-and-catching-up), and then exits with code 0. A second signal at least half a second later
 makes it exit immediately with code 1. Like Redis, a node ignores \`SIGHUP\`, so it survives a closed terminal.
 
 As process 1 of a container, a node can miss a signal in its first second. If that matters, use \`docker run --init\`, or \`init: true\` in a Compose file.

@@ -173,7 +173,7 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
       spare === 0 || voters % 2 === 0,
       down > 0
         ? 'restart the voters that are down, and do not stop any others'
-        : 'use three or five voters: see docs/operations/membership.md',
+        : 'use three or five voters: see docs/operations/without-apply.md#membership',
     ),
     judgeVersions(reports),
   ];

@@ -10,7 +10,7 @@ import { note } from './visible.ts';
 const RESPONSE_TIMEOUT_MS = 2000;
 const TIMED_OUT = `no response within ${RESPONSE_TIMEOUT_MS} ms`;
 /** A node serves no route during a slow request, so a timeout does not mean that the address is wrong. */
-const TIMEOUT_REMEDY = `the node may be busy with a slow request (docs/operations/slow-requests.md); try again, or ${ADDRESS_REMEDY}`;
+const TIMEOUT_REMEDY = `the node may be busy with a slow request (docs/operations/troubleshooting.md); try again, or ${ADDRESS_REMEDY}`;
 
 /**
  * Tries the addresses in order, and returns the reports for the cluster of the first node that returns its

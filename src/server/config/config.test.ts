@@ -266,7 +266,7 @@ describe('hand-typed values and values from files', () => {
       [`"${value}"`, 'quotes'],
       [`'${value}'`, 'quotes'],
       [`“${value}”`, 'quotes'],
-      [`${value} # see docs/operations/tls.md`, 'comment'],
+      [`${value} # see docs/operations/without-apply.md`, 'comment'],
     ])('%j is rejected with its cause', (text, cause) => {
       expect(rejection({}, { [variable]: text })).toMatch(new RegExp(`^${variable}: .*${cause}`));
     });

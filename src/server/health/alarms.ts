@@ -260,7 +260,7 @@ const RULES: readonly Rule[] = [
     name: 'shard-restored',
     level: 'error',
     meaning: 'this shard has old data, and serves no keys',
-    see: 'docs/operations/recovery.md#old-copies',
+    see: 'docs/operations/backup.md#join-the-shards-again',
     message: ({ isRestoredShard }) =>
       isRestoredShard
         ? 'this shard was restored or recovered, or is an old copy, and may have given slots away since: it serves no key'
@@ -308,7 +308,7 @@ const RULES: readonly Rule[] = [
     name: 'member-too-small',
     level: 'warning',
     meaning: 'a member has too little memory for the data; the message names the `--memory` that it needs',
-    see: 'docs/operations/membership.md#a-node-with-less-memory',
+    see: 'docs/operations/without-apply.md#a-node-with-less-memory',
     messageOf: ({ id }, { status, memoryShortage }) =>
       status.role === 'leader' || id === status.id ? memoryShortage(id) : null,
     remedyOf: () =>
@@ -409,13 +409,13 @@ const RULES: readonly Rule[] = [
     name: 'certificate-expiring',
     level: 'warning',
     meaning: 'a certificate must be renewed',
-    see: 'docs/operations/tls.md#renew-certificates',
+    see: 'docs/operations/without-apply.md#renew-certificates',
     message: ({ status: { tls } }) =>
       tls?.expiring === true
         ? `the certificate of ${tls.expiresFirst === 'ca' ? 'the CA' : 'this node'} is valid only until ${new Date(tls.expiresAt).toISOString()}: after that no client or node can connect`
         : null,
     remedy:
-      'renew the certificate and replace its file; the node reads it without a restart (docs/operations/tls.md)',
+      'renew the certificate and replace its file; the node reads it without a restart (docs/operations/without-apply.md#tls)',
   },
   {
     name: 'certificate-not-loaded',
@@ -428,7 +428,7 @@ const RULES: readonly Rule[] = [
     name: 'plain-allowed',
     level: 'warning',
     meaning: 'the switch to TLS is not finished',
-    see: 'docs/operations/tls.md#from-plain-text-to-tls',
+    see: 'docs/operations/without-apply.md#from-plain-text-to-tls',
     message: ({ status: { tls } }) =>
       tls?.plain
         ? `connections without TLS are allowed: ${tls.plain.connections} open${tls.plain.from === null ? '' : `, the oldest from ${tls.plain.from}`}`
@@ -483,7 +483,7 @@ const RULES: readonly Rule[] = [
     name: 'address-outdated',
     level: 'warning',
     meaning: 'a member is reachable only through `--peers`',
-    see: 'docs/operations/membership.md#change-a-nodes-address',
+    see: 'docs/operations/without-apply.md#change-a-nodes-address',
     messageOf: ({ id, url, connected }, { agreedUrl }) => {
       const agreed = agreedUrl(id);
       return connected && agreed !== null && agreed !== url

@@ -73,7 +73,7 @@ export class TransferHealth {
 
 export function transferRemedy({ direction, peer, problem }: TransferStatus): string {
   const command = `kvorum ${direction} redis://${peer}`;
-  const orEnd = `or end it with kvorum ${direction} --abandon (docs/operations/migrate.md)`;
+  const orEnd = `or end it with kvorum ${direction} --abandon (docs/guides/replace-redis.md#move-in)`;
   switch (problem) {
     case null:
       return '';
@@ -82,7 +82,7 @@ export function transferRemedy({ direction, peer, problem }: TransferStatus): st
     case 'diverged':
       return `replace the data of ${direction === 'import' ? 'the cluster' : 'Redis'} with ${command} --follow --replace, ${orEnd}`;
     case 'cutover':
-      return `run ${command} --cutover again, or go back with ${command} --undo (docs/operations/migrate.md)`;
+      return `run ${command} --cutover again, or go back with ${command} --undo (docs/guides/replace-redis.md#move-in)`;
     case 'silent':
       return `run ${command} --follow again, ${orEnd}`;
     case 'stalled':

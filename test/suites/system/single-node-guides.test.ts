@@ -41,10 +41,11 @@ async function runExample({ language, source, shown }: Example, reader: Reader):
   }
 }
 
+const nameOf = ({ section, language }: Example): string => `${section} ${language}`.trim();
+
 /** The `ts` blocks of a page continue each other, so they run last, as one program. Returns its output. */
 async function follow(page: string, steps: Steps = {}, reader = newReader()): Promise<string> {
   const examples = examplesOf(page, withPorts);
-  const nameOf = ({ section, language }: Example): string => `${section} ${language}`.trim();
   expect(examples).not.toEqual([]);
   expect(examples.map(nameOf)).toEqual(expect.arrayContaining(Object.keys(steps)));
   const program: string[] = [];
@@ -82,15 +83,14 @@ test.each(['events', 'json', 'scripting'])('%s.md', async (name) => {
   await follow(`docs/guides/${name}.md`);
 });
 
-test('the Redis commands of users.md and slow-requests.md', async () => {
-  for (const name of ['users', 'slow-requests'])
-    for (const { language, source } of examplesOf(`docs/operations/${name}.md`))
-      if (language === 'redis') await newReader().send(source, node());
+test('the Redis commands of users.md', async () => {
+  for (const { language, source } of examplesOf('docs/operations/users.md'))
+    if (language === 'redis') await newReader().send(source, node());
   expect(await call(node(), 'ACL', 'DELUSER', 'shop')).toBe(1);
 });
 
-test('load.md', async () => {
-  await follow('docs/operations/load.md');
+test('troubleshooting.md', async () => {
+  await follow('docs/operations/troubleshooting.md');
 });
 
 withCurl('sessions.md', async () => {
@@ -113,16 +113,10 @@ test.runIf(hasTool('redis-cli'))('clients.md', async () => {
       expect(out).toContain('PONG');
     },
     'Celery, RQ, Sidekiq python': (source) => expectLinesIn('test/suites/libraries/queues.py', source),
+    'Celery with Sentinel python': (source) => expectLinesIn('test/suites/libraries/sentinel.py', source),
+    'Celery with Sentinel sh': (source) =>
+      expectLinesIn('test/suites/libraries/sentinel.py', source.replace(/.* worker/, '')),
   });
-});
-
-test('the Celery settings of sentinel.md are those that the library tests use', () => {
-  const page = 'docs/guides/sentinel.md';
-  expectLinesIn('test/suites/libraries/sentinel.py', sourcesOf(page, 'Celery', 'python')[0]);
-  expectLinesIn(
-    'test/suites/libraries/sentinel.py',
-    sourcesOf(page, 'Celery', 'sh')[0].replace(/.* worker/, ''),
-  );
 });
 
 test('connect.md, with a cluster and with a directory', async () => {
@@ -136,21 +130,14 @@ test('library.md', async () => {
 });
 
 withCurl('http.md', async () => {
-  const reader = newReader();
-  writeFileSync(join(reader.cwd, 'README.md'), '# kvorum\n');
-  await follow('docs/guides/http.md', {}, reader);
-});
-
-withCurl('watch.md', async () => {
-  await call(node(), 'SET', 'config/colour', 'blue');
-  await follow('docs/guides/watch.md', {
-    sh: (source, reader) => reader.startCommand(source).prints('"key":"config/colour"'),
+  await follow('docs/guides/http.md', {
+    'Watch keys sh': (source, reader) => reader.startCommand(source).prints('"key":"config/colour"'),
     'From Node.js js': (source, reader) => reader.startProgram(source).prints("key: 'config/colour'"),
   });
 });
 
-test('repl.md', async () => {
-  await follow('docs/guides/repl.md', {
+test('cli.md', async () => {
+  await follow('docs/guides/cli.md', {
     'Opening a file console': async (source, reader) => {
       const [command, shown] = transcriptOf(source);
       const typed = shown.match(/(?<=^> ).+/gm)!.join('\n');
@@ -160,9 +147,10 @@ test('repl.md', async () => {
   });
 });
 
-test('shell.md', async () => {
-  await follow('docs/guides/shell.md', {
-    sh: async (source, reader) => {
+test('the shell commands of locks.md', async () => {
+  // recipes.test.ts runs the other examples.
+  const steps: Steps = {
+    'In shell scripts sh': async (source, reader) => {
       for (const name of ['job', 'reload'])
         writeFileSync(join(reader.cwd, `${name}.sh`), `#!/bin/sh\necho ${name}\n`, { mode: 0o755 });
       await call(node(), 'SET', 'config/colour', 'blue');
@@ -189,5 +177,9 @@ test('shell.md', async () => {
       await call(node(), 'SET', 'config/colour', 'green', 'PX', '100');
       await watch.prints(shown);
     },
-  });
+  };
+  const examples = examplesOf('docs/guides/locks.md', withPorts).filter((each) => nameOf(each) in steps);
+  expect(examples.map(nameOf)).toEqual(Object.keys(steps));
+  const reader = newReader();
+  for (const example of examples) await steps[nameOf(example)]!(example.source, reader);
 });

@@ -237,7 +237,7 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
     const machine = operator.at(HOSTS[0]);
     await operator.type('rm kvorum-0.7.*.tar.gz; ssh 10.0.0.1 rm "kvorum-*.tar.gz"');
     await operator.type('echo max-clients 888 >cluster/operator/n1.conf');
-    await operator.follow('systemd', 'Install one machine', 3);
+    await operator.follow('without-apply', 'Install one machine', 3);
     expect(await operator.redis('-h 10.0.0.1 -p 6380 CONFIG GET maxclients')).toBe('maxclients\n888');
 
     await machine.run(
