@@ -12,6 +12,7 @@ import { readOne } from '../server/config/read.ts';
 import { CommandError } from '../common/command-error.ts';
 import { type JsonFlag, note, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
+import { shellWord } from './shell-word.ts';
 import {
   APPLY_NEXT,
   generatedNameOf,
@@ -105,7 +106,7 @@ export function warning({ content, findings }: Inspection, nodeId: string): stri
 function manualSteps(directory: string, id: string, url: string): string[] {
   const address = `--host ${hostOf(url)} --http-port ${new URL(url).port || '80'}`;
   return [
-    `Next: kvorum serve --id ${id} --data-dir ${quoted(directory)} ${address} (and its other settings as before, without --peers and --join),`,
+    `Next: kvorum serve --id ${id} --data-dir ${shellWord(directory)} ${address} (and its other settings as before, without --peers and --join),`,
     `then add nodes, each with a new id, an empty directory and its own address: kvorum serve --id <new> --data-dir <new> --host <address> --join ${url}`,
   ];
 }
@@ -121,9 +122,4 @@ function done(
     ...next,
     'If this is one of several shards, it serves no keys until you run: kvorum shard recover <url of a node of each shard>',
   ].join('\n');
-}
-
-/** Quotes a path for a shell. */
-export function quoted(path: string): string {
-  return /^[\w./:@%+-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 }

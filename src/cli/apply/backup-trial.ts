@@ -7,7 +7,7 @@ import { CommandError } from '../../common/command-error.ts';
 import type { Finding } from '../../server/health/finding.ts';
 import { valueIn } from '../init/directives.ts';
 import type { NodeFiles } from '../init/generate.ts';
-import { shellWord } from '../init/templates.ts';
+import { shellWord } from '../shell-word.ts';
 import { variablesOf } from '../target/environment-file.ts';
 import { openAlarms } from './health.ts';
 import { statusAt, type Statuses, waitUntilClear } from './live-cluster.ts';

@@ -17,7 +17,7 @@ import { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
-import { shellWord } from '../init/templates.ts';
+import { shellWord } from '../shell-word.ts';
 import { note, visible } from '../visible.ts';
 
 const HEARTBEAT_MS = 10_000;

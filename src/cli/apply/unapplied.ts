@@ -4,8 +4,9 @@ import { messageOf } from '../../backup/errors.ts';
 import { nodeNameOf } from '../../server/node-name.ts';
 import { Folder } from '../init/folder.ts';
 import { derivedFiles, digestOf, savedPlan } from '../init/generate.ts';
-import { shellWord, urlOf } from '../init/templates.ts';
+import { urlOf } from '../init/templates.ts';
 import type { NodeReport, SharedAlarm } from '../node-report.ts';
+import { shellWord } from '../shell-word.ts';
 
 export function unappliedChanges(dir: string, reports: readonly NodeReport[]): SharedAlarm[] {
   let message: string;

@@ -15,9 +15,9 @@ import { holdsShards, sourcesByCluster, withShardSources } from '../../backup/sh
 import { columns } from '../columns.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { counted } from '../../files/plurals.ts';
-import { quoted } from '../recover.ts';
 import { type JsonFlag, print } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
+import { shellWord } from '../shell-word.ts';
 import { APPLY_NEXT } from '../target/installed-node.ts';
 import type { Destination } from './destination.ts';
 import type { Source } from './source.ts';
@@ -89,7 +89,7 @@ export async function restore(source: Source, options: RestoreOptions): Promise<
   const { id, url } = node;
   const manualSteps = [
     'Start it with your usual secrets and settings, without --peers and --join:',
-    `  kvorum serve --id ${id} --data-dir ${quoted(directory)} --host ${hostOf(url)} --http-url ${url}`,
+    `  kvorum serve --id ${id} --data-dir ${shellWord(directory)} --host ${hostOf(url)} --http-url ${url}`,
     'Then add nodes, each with an empty directory:',
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
   ];
@@ -128,7 +128,7 @@ async function loadShard(
   const loaded = await cut.loadAsShard(name, firstUrl);
   const until = cut.until === null ? '' : ` --until ${timeText(cut.until)}`;
   const commandFor = (other: string): string =>
-    `  kvorum restore ${locations.map(quoted).join(' ')}${until} --shard ${quoted(other)} --data-dir <new> ` +
+    `  kvorum restore ${locations.map(shellWord).join(' ')}${until} --shard ${shellWord(other)} --data-dir <new> ` +
     `--http-url <url> --main-url ${firstUrl}`;
   // The first shard is restored already, because --main-url names it.
   const commands = others.filter((other) => other !== name).map(commandFor);
@@ -149,7 +149,7 @@ function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>)
 export async function list(location: string, flags: JsonFlag): Promise<void> {
   if ((await stat(location).catch(() => null))?.isFile() === true)
     throw new CommandError(
-      `${location}: is a file, not the --backup-to location of a node; to see what a backup holds, run kvorum backup verify ${quoted(location)}`,
+      `${location}: is a file, not the --backup-to location of a node; to see what a backup holds, run kvorum backup verify ${shellWord(location)}`,
     );
   return withTarget(location, process.env, async (target) => {
     const [wanted, found] = [new Set<string>(), new Set<string>()];

@@ -3,8 +3,8 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
 import { DEFAULT_FOLDER } from '../options.ts';
+import { shellWord } from '../shell-word.ts';
 import type { Plan } from './plan.ts';
-import { shellWord } from './templates.ts';
 
 export type Action = 'create' | 'add' | 'renew' | 'rebuild' | 'generate';
 
