@@ -415,7 +415,7 @@ const RULES: readonly Rule[] = [
         ? `the certificate of ${tls.expiresFirst === 'ca' ? 'the CA' : 'this node'} is valid only until ${new Date(tls.expiresAt).toISOString()}: after that no client or node can connect`
         : null,
     remedy:
-      'renew the certificate and replace its file; the node reads it without a restart (docs/operations/without-apply.md#tls)',
+      'renew the certificate and replace its file; the node reads it without a restart (docs/operations/without-apply.md#renew-certificates)',
   },
   {
     name: 'certificate-not-loaded',

@@ -73,7 +73,11 @@ export class TransferHealth {
 
 export function transferRemedy({ direction, peer, problem }: TransferStatus): string {
   const command = `kvorum ${direction} redis://${peer}`;
-  const orEnd = `or end it with kvorum ${direction} --abandon (docs/guides/replace-redis.md#move-in)`;
+  const guide =
+    direction === 'import'
+      ? 'docs/guides/replace-redis.md#move-in'
+      : 'docs/guides/replace-redis.md#move-back';
+  const orEnd = `or end it with kvorum ${direction} --abandon (${guide})`;
   switch (problem) {
     case null:
       return '';
@@ -82,7 +86,7 @@ export function transferRemedy({ direction, peer, problem }: TransferStatus): st
     case 'diverged':
       return `replace the data of ${direction === 'import' ? 'the cluster' : 'Redis'} with ${command} --follow --replace, ${orEnd}`;
     case 'cutover':
-      return `run ${command} --cutover again, or go back with ${command} --undo (docs/guides/replace-redis.md#move-in)`;
+      return `run ${command} --cutover again, or go back with ${command} --undo (${guide})`;
     case 'silent':
       return `run ${command} --follow again, ${orEnd}`;
     case 'stalled':

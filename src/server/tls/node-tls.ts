@@ -157,7 +157,7 @@ export class NodeTls {
     if (dropped.length > 0) this.#logger.warn(`the new certificate no longer names ${dropped.join(', ')}`);
     if (await skipsCaOverlap(this.#credentials.files, files))
       this.#logger.warn(
-        'the CA and the certificate have changed together: open connections stay, but new ones to nodes with the old files will fail; follow "Change the CA" in docs/operations/without-apply.md#tls',
+        'the CA and the certificate have changed together: open connections stay, but new ones to nodes with the old files will fail; follow docs/operations/without-apply.md#change-the-ca',
       );
     this.#credentials = next;
     this.#logCertificate('the changed TLS files are in use');

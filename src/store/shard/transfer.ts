@@ -1,5 +1,5 @@
 /**
- * The state of a live import from Redis, or of a live export to it: see docs/guides/replace-redis.md#move-in. The
+ * The state of a live import from Redis, or of a live export to it: see docs/guides/replace-redis.md. The
  * *copier*, a `kvorum import --follow` or `kvorum export --follow`, does the work and commits its position
  * here, so that it can resume after any failure.
  *
