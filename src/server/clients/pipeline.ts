@@ -40,7 +40,7 @@ export interface PipelinedConnection extends ConnectionCore {
 }
 
 export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
-  /** Whether the client has ever sent a write, whose reply it could not ask for again. */
+  /** Whether the current replies include one to a write, which the client could not ask for again. */
   hasWritten = false;
   /** The memory of the replies that have arrived before their turn. */
   earlyBytes = 0;
@@ -149,6 +149,7 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   /** Called before a request is dispatched. `bytes`: its memory, unless that was counted before. */
   beginRequest(bytes: number): void {
     this.#bytes += bytes;
+    if (this.hasWritten && this.idle && this.#connection.writer.length === 0) this.hasWritten = false;
     if (this.#muted === 'next') this.#muted = 'this';
   }
 

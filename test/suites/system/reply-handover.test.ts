@@ -84,3 +84,18 @@ test("a node that stops does not reset a connection whose reply is still in the 
   socket.write(encode(['PING']));
   expect([await countJobs(socket), await stopped]).toEqual([70, 0]);
 });
+
+test('a node that stops does not wait for an idle connection of a pool that has only read long values', async () => {
+  // Like a synchronous client, it does not notice that the node has closed its side.
+  const socket = createConnection({ port: follower.port, host: '127.0.0.1', allowHalfOpen: true });
+  let received = '';
+  socket.on('data', (chunk) => (received += String(chunk)));
+  socket.write(encode(['SET', 'a', '1']));
+  await until('the reply to the write', () => received.includes('+OK'));
+  socket.write(encode(['LRANGE', 'jobs', '0', '99']) + encode(['PING']));
+  await until('the reply to the read', () => received.endsWith('+PONG\r\n'));
+  const startedAt = performance.now();
+  expect(await cluster.kill(follower, 'SIGTERM')).toBe(0);
+  socket.destroy();
+  expect(performance.now() - startedAt).toBeLessThan(2 * DRAIN_STALL_MS);
+});
