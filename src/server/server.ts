@@ -421,9 +421,11 @@ class Server {
   async stop(): Promise<void> {
     const deadline = systemClock.monotonic() + STOP_MS_MAX;
     const failures: unknown[] = [];
+    const drained = new AbortController();
     const steps: readonly (() => unknown)[] = [
       () => this.#leaveLeadership(),
       () => this.#timers.forEach((cancel) => cancel()),
+      () => void this.#returnLeadership(drained.signal).catch(() => {}),
       () => clearInterval(this.#idleCollector),
       () => this.#sentinel?.close(),
       () => this.#openResponses.rejectNew(),
@@ -432,6 +434,7 @@ class Server {
       () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.transactions.drain(),
       () => this.#drainReplies(deadline),
+      () => drained.abort(),
       () => this.#shards?.stop(),
       () => this.#sender?.close(),
       () => this.#forwarder?.stop(),
@@ -467,6 +470,18 @@ class Server {
     await sleep(ms);
     // The successor may have given leadership back.
     await transfer();
+  }
+
+  /**
+   * A node still votes while it waits for its clients, so it may become the leader with a closed client port.
+   * It hands over only once, because its successor may be stopping too.
+   */
+  async #returnLeadership(signal: AbortSignal): Promise<void> {
+    const driver = this.#driver;
+    if (driver === null) return;
+    const { term } = driver;
+    do await sleep(REDIRECT_MS, undefined, { signal });
+    while (driver.term === term || !(await driver.transferLeadership()));
   }
 
   /** Waits until other nodes and HTTP clients have the replies that this node holds. */

@@ -99,3 +99,15 @@ test('a node that stops does not wait for an idle connection of a pool that has 
   socket.destroy();
   expect(performance.now() - startedAt).toBeLessThan(2 * DRAIN_STALL_MS);
 });
+
+test('a node that becomes the leader while it stops hands leadership over', async () => {
+  const socket = createConnection(follower.port, '127.0.0.1');
+  socket.write(encode(['LPOP', 'jobs', '100']));
+  await once(socket, 'readable');
+  const stopped = cluster.kill(follower, 'SIGTERM');
+  await until('the draining', async () => (await fetch(`${urlOf(follower)}/readyz`)).status === 404);
+  const [headers, body] = [{ 'content-type': 'application/json' }, JSON.stringify({ to: follower.id })];
+  await fetch(`${urlOf(leader)}/v1/cluster/transfer`, { method: 'POST', headers, body });
+  await until('the transfer back', () => cluster.logOf(follower).includes('leadership transferred'));
+  expect([await countJobs(socket), await stopped]).toEqual([100, 0]);
+});
