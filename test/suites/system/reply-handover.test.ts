@@ -94,10 +94,11 @@ test('a node that stops does not wait for an idle connection of a pool that has 
   await until('the reply to the write', () => received.includes('+OK'));
   socket.write(encode(['LRANGE', 'jobs', '0', '99']) + encode(['PING']));
   await until('the reply to the read', () => received.endsWith('+PONG\r\n'));
-  const startedAt = performance.now();
+  const logged = cluster.logOf(follower).length;
   expect(await cluster.kill(follower, 'SIGTERM')).toBe(0);
   socket.destroy();
-  expect(performance.now() - startedAt).toBeLessThan(2 * DRAIN_STALL_MS);
+  // Waiting for the connection would leave no time for this.
+  expect(cluster.logOf(follower).slice(logged)).toContain('snapshot taken');
 });
 
 test('a node that becomes the leader while it stops hands leadership over', async () => {
