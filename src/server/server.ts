@@ -474,7 +474,7 @@ class Server {
 
   /**
    * A node still votes while it waits for its clients, so it may become the leader with a closed client port.
-   * It hands over only once, because its successor may be stopping too.
+   * It transfers leadership only once, because its successor may be stopping too.
    */
   async #returnLeadership(signal: AbortSignal): Promise<void> {
     const driver = this.#driver;

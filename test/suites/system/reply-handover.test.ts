@@ -101,7 +101,7 @@ test('a node that stops does not wait for an idle connection of a pool that has 
   expect(cluster.logOf(follower).slice(logged)).toContain('snapshot taken');
 });
 
-test('a node that becomes the leader while it stops hands leadership over', async () => {
+test('a node that becomes the leader while it stops transfers leadership again', async () => {
   const socket = createConnection(follower.port, '127.0.0.1');
   socket.write(encode(['LPOP', 'jobs', '100']));
   await once(socket, 'readable');
