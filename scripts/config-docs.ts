@@ -40,7 +40,7 @@ value, and likewise a path with an unexpanded \`~\` or variable. It logs every u
 
 Every node holds all data of its shard in memory. \`--memory\` limits the process's [resident memory](memory.md#resident-memory), excluding the Node
 executable. Data may fill about half of it, and more if the values are small enough to be [packed](memory.md#packed-values). The table shows how much
-fits, and [Size a node](memory.md#size-a-node) works through an example.
+fits, and [Size a node](memory.md#size-a-node) works through an example. The last two rows are extrapolated.
 
 | \`--memory\` | any keys and values | packed values | keys with values of 100 bytes |
 |---|---|---|---|

@@ -133,7 +133,7 @@ export interface StoreOptions {
    */
   refreshTtlOnAccess?: boolean | undefined;
   /**
-   * Whether entries record when they were created and last changed, for `getEntry`. Costs about 50 bytes of
+   * Whether entries record when they were created and last changed, for `getEntry`. Costs about 40 bytes of
    * memory per entry. Default: false.
    */
   timestamps?: boolean | undefined;

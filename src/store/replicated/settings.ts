@@ -101,7 +101,7 @@ export const INT64_MAX = 9_223_372_036_854_775_807n;
 
 export const STEP_LIMIT_SETTING = 'script-step-limit';
 /**
- * The default of `script-step-limit`. See docs/guides/scripting.md for how long that takes. Log format 9
+ * The default of `script-step-limit`. See docs/guides/scripting.md for what that allows. Log format 9
  * charges some commands up to four times as much as format 8, so its default is four times as high.
  */
 export const STEP_LIMIT_DEFAULT = 2_000_000_000;
