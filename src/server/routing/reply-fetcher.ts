@@ -21,6 +21,8 @@ import { encodeStreamRequest, REPLY_CHUNK_BYTES, STREAM_ACTION } from './reply-s
 export const ASSEMBLED_BYTES_MAX: number = Math.max(BUFFERED_REPLY_BYTES_MAX, Math.floor(heapBytes() / 4));
 /** How often the leader is told whether the client reads, and a waiting fetch looks for memory. */
 const CHECK_MS = 1000;
+/** If a chunk takes longer, the memory for the later chunks is released, and reserved again afterwards. */
+const RESERVATION_MS = 1000;
 const TIMEOUT_MS = 30_000;
 const EMPTY: Uint8Array = new Uint8Array(0);
 
@@ -141,7 +143,14 @@ export class ReplyFetcher {
       if (this.#unread.length === 0) {
         if (sink !== null && reserved === 0)
           reserved = await this.#reserve(sink, Math.min(REPLY_CHUNK_BYTES, left), left);
+        // If the leader is frozen, other clients need the memory for the replies of its successor.
+        const cancelRelease = this.#options.clock.after(RESERVATION_MS, () => {
+          const excess = Math.max(0, reserved - REPLY_CHUNK_BYTES);
+          reserved -= excess;
+          sink?.written(excess);
+        });
         if (sink?.isClosed !== true) await this.#fetch();
+        cancelRelease();
       }
       const chunk = this.#take(left);
       left -= chunk.length;

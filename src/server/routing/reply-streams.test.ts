@@ -64,7 +64,7 @@ function setUp(writes: readonly Write[], memory = new ClientMemory()) {
     progress: null as number | null,
     reserve: vi.fn(async ({ bytesMin }: ReplyFetch) => bytesMin),
     wake: () => {},
-    written: () => {},
+    written: (_bytes: number) => {},
     disconnect: vi.fn(),
   };
   return { streams, stream, ask, fetcher, sink, sizes: replies.map(({ bytes }) => bytes) };
@@ -148,6 +148,23 @@ test('a fetch survives the replacement of a channel', async () => {
   const { ask, fetcher, sink, sizes } = setUp([many]);
   ask.mockRejectedValueOnce(new Error('closed'));
   expect(await fetcher.pipe(sizes[0]!, sink)).toBe(true);
+});
+
+test('a fetch from a silent node keeps the memory for only one chunk, and can continue', async () => {
+  const { streams, ask, fetcher, sink, sizes } = setUp([long(5 * REPLY_CHUNK_BYTES)]);
+  let reserved = 0;
+  sink.reserve.mockImplementation(async ({ bytesMax }) => {
+    reserved += bytesMax;
+    return bytesMax;
+  });
+  sink.written = (bytes) => void (reserved -= bytes);
+  const resumed = Promise.withResolvers<void>();
+  ask.mockImplementation((body) => resumed.promise.then(() => streams.respond(body)));
+  const piped = fetcher.pipe(sizes[0]!, sink);
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(reserved).toBe(REPLY_CHUNK_BYTES);
+  resumed.resolve();
+  expect([await piped, reserved]).toEqual([true, 0]);
 });
 
 test('a fetch waits for no read, and exceeds the limit only if it is urgent', async () => {
