@@ -350,6 +350,25 @@ describe('voters', () => {
     expect(leaving().at(-1)).toEqual([]);
   });
 
+  test('followers report a removed leader as leaving until it has committed its last entries', () => {
+    const trio = Trio.ledBy('a');
+    const leavingAt = (name: string) =>
+      trio
+        .reported(name, 'configuration')
+        .at(-1)!
+        .leaving.map(({ id }) => id);
+    trio.slowDisks.add(asNodeId('c'));
+    const id = trio.change('a', remove('a'));
+    trio.releaseOne('c');
+    trio.propose('a', 'last');
+    trio.releaseOne('c');
+    expect([trio.results(id), leaders(trio)]).toEqual([['changed'], ['a']]);
+    expect(['b', 'c'].map(leavingAt)).toEqual([['a'], ['a']]);
+    trio.releaseDisk('c');
+    expect(leaders(trio)).toEqual(['b']);
+    expect(['b', 'c'].map(leavingAt)).toEqual([[], []]);
+  });
+
   test('a node that does not know of its removal does not disrupt the cluster by campaigning (scenario 36)', () => {
     const trio = Trio.ledBy('a');
     trio.isolate('c');

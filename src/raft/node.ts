@@ -629,7 +629,7 @@ function onPersisted(node: Node, sequence: number): void {
 function report(node: Node): void {
   const { reported, role, leader, term, log } = node;
   const { configuration } = log;
-  const leaving = log.configurationIndex > node.commitIndex ? leavingMembers(node) : NO_MEMBERS;
+  const leaving = log.configurationIndex > node.commitIndex ? leavingMembers(node) : removedLeader(node);
   if (reported.configuration !== configuration || reported.leaving.length !== leaving.length) {
     reported.configuration = configuration;
     reported.leaving = leaving;
@@ -653,4 +653,15 @@ function leavingMembers({ log, commitIndex }: Node): Member[] {
   }
   for (const { id } of membersOf(log.configuration)) leaving.delete(id);
   return [...leaving.values()];
+}
+
+/**
+ * Returns the leader, if this node follows one that was removed. That leader needs the acknowledgements of
+ * its last entries to reply to their clients, and to transfer leadership.
+ */
+function removedLeader({ id, leader, log, reported }: Node): readonly Member[] {
+  if (leader === null || leader === id || !log.configuration.removed.includes(leader)) return NO_MEMBERS;
+  for (const member of [...reported.leaving, ...membersOf(reported.configuration)])
+    if (member.id === leader) return [member];
+  return NO_MEMBERS;
 }

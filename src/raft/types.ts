@@ -470,8 +470,8 @@ export type Effect =
   | { readonly type: 'readFailed'; readonly ids: readonly number[]; readonly reason: Rejection }
   /**
    * The active configuration changed. `leaving`: members of earlier configurations that the new one omits.
-   * The transport treats them as members until the new configuration is committed, because a removed leader
-   * keeps leading until then, and the change may be rolled back.
+   * The transport treats them as members until the new configuration is committed, because the change may
+   * be rolled back. A removed leader remains among them for as long as this node follows it.
    */
   | {
       readonly type: 'configuration';

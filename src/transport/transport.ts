@@ -92,11 +92,7 @@ const REJECTION_LOG_MS = 60_000;
 const GUESTS_MAX = 18;
 /** A guest without a stream for this many link heartbeats, a minute, is forgotten. */
 const GUEST_BEATS_MAX = 120;
-/**
- * How long messages from a removed member are still accepted on the streams that are open. A removed leader
- * announces its removal and then immediately transfers leadership. If the announcement closed the streams,
- * the `timeoutNow` would be lost, and the other nodes would have to wait for an election timeout.
- */
+/** How long the streams with a removed member stay open, so that the messages in flight arrive. */
 const REMOVAL_GRACE_MS = 500;
 /**
  * The channels with a removed member stay open for this many link heartbeats, a minute. Either node may hold

@@ -108,7 +108,7 @@ export class Members {
 
   /**
    * Updates the transport's peers. `leaving` are removed members that stay connected until the removal is
-   * certain.
+   * certain, or while they lead.
    */
   connect(configuration: Configuration, leaving: readonly Member[]): void {
     this.#compareUrls(configuration);

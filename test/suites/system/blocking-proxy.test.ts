@@ -1,4 +1,5 @@
 /** Blocked clients on followers that forward everything to the leader. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { Links } from '../../support/faults/links.ts';
 import { send } from '../../support/http-client.ts';
@@ -81,13 +82,18 @@ test('clients blocked on followers stay blocked when the leader changes', async 
   await cluster.launch(leader);
 });
 
-test('a follower that is removed delivers the long elements that were popped for it', async () => {
-  const [links, own] = [new Links(), emptyCluster(['--proxy'])];
+async function startWithLinks(flags: readonly string[]) {
+  const [links, own] = [new Links(), emptyCluster([...flags, '--proxy'])];
   onTestFinished(() => links.close());
   await own.addPeers(3, (node) => links.proxy(node));
   await own.launchAll();
   const [leader, follower] = [await own.leader(), await own.follower()];
   await own.connected();
+  return { links, own, leader, follower };
+}
+
+test('a follower that is removed delivers the long elements that were popped for it', async () => {
+  const { links, leader, follower } = await startWithLinks([]);
   const workers = [];
   for (let count = 0; count < 2; count++) workers.push(await waiting(follower, 'BLPOP jobs 0'));
   const replies = Promise.all(workers.map(({ reply }) => reply.catch(() => null)));
@@ -100,4 +106,18 @@ test('a follower that is removed delivers the long elements that were popped for
   await run(leader, `RPUSH jobs ${element}`);
   const delivered = (await replies).filter((reply) => Array.isArray(reply)).length;
   expect(await run(leader, 'LLEN jobs')).toBe(2 - delivered);
+});
+
+test('a leader that is removed completes the push and the pop in its last entry', async () => {
+  const { links, own, leader, follower } = await startWithLinks(LONG_HEARTBEAT);
+  const popped = (await waiting(leader, 'BLPOP jobs 0')).reply.catch(() => null);
+  for (const { id } of own.nodes) if (id !== leader.id) links.delayEntries(id, 700);
+  const removal = send(leader, `DELETE /v1/cluster/members/${leader.id}`);
+  await until('the last entry of the removal', () => own.logOf(leader).includes(`"removed":"${leader.id}"`));
+  // The push must reach the followers after they have learned that the removal is committed.
+  await sleep(200);
+  expect(await run(follower, 'RPUSH jobs last')).toBe(1);
+  expect((await removal).status).toBe(200);
+  const isDelivered = Array.isArray(await popped);
+  expect(await run(follower, 'LLEN jobs')).toBe(isDelivered ? 0 : 1);
 });
