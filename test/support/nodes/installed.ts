@@ -78,7 +78,7 @@ export class InstalledCluster extends Cluster {
 
   /** `id` must be the name that `kvorum init` gives the next node. */
   override async add(id: string, entry?: readonly string[]): Promise<NodeProcess> {
-    if (!existsSync(this.file(id, ''))) await this.#init('--add', id);
+    if (!existsSync(this.file(id, ''))) await this.#addFolder(id);
     const node = await super.add(id, entry);
     node.main = this.#main;
     node.credentials = this.credentials;
@@ -101,6 +101,14 @@ export class InstalledCluster extends Cluster {
     };
     const flags = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, `${value}`]);
     return [this.file(id, 'kvorum.conf'), ...flags];
+  }
+
+  /** First deletes the entries of discarded nodes, because `kvorum init` limits the number of nodes. */
+  async #addFolder(id: string): Promise<void> {
+    const plan = JSON.parse(this.#read('operator', 'cluster.json')) as { nodes: { name: string }[] };
+    plan.nodes = plan.nodes.filter(({ name }) => this.nodes.some((node) => node.id === name));
+    writeFileSync(this.file('operator', 'cluster.json'), JSON.stringify(plan));
+    await this.#init('--add', id);
   }
 
   #init(...args: readonly string[]): Promise<string> {
