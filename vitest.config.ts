@@ -3,8 +3,9 @@ import { defineConfig, type TestProjectInlineConfiguration, type ViteUserConfig 
 
 type Project = NonNullable<TestProjectInlineConfiguration['test']>;
 
-const CORES = availableParallelism();
-const IN_PROCESS = { setupFiles: ['test/support/fast-check.ts'], testTimeout: 60_000, maxWorkers: CORES };
+/** One more than the cores, because many unit tests wait for a disk or a socket. */
+const WORKERS = availableParallelism() + 1;
+const IN_PROCESS = { setupFiles: ['test/support/fast-check.ts'], testTimeout: 60_000, maxWorkers: WORKERS };
 const PROCESSES = {
   globalSetup: ['test/support/build.ts'],
   setupFiles: [...IN_PROCESS.setupFiles, 'test/support/report-logs.ts'],
