@@ -140,6 +140,9 @@ export const FORMAT_OF = {
   scriptReceivers: 12,
   /** The setting `read-lease`, which a leader copies into Raft's configuration. */
   readLease: 12,
+
+  /** Each request gets its own result of TIME, in microseconds. */
+  distinctTimes: 13,
 } as const;
 
 /** Newest format that this release reads. */

@@ -48,6 +48,15 @@ export const RELEASES: readonly Release[] = [
       'server/read-config.ts': 'server/config/read.ts',
     },
   },
+  {
+    version: '0.9.0',
+    commit: '0956886330542de1c46ad267e8e53b26d425709a',
+    format: 12,
+    paths: {
+      'server/config.ts': 'server/config/config.ts',
+      'server/read-config.ts': 'server/config/read.ts',
+    },
+  },
 ];
 export const LATEST: string = RELEASES.at(-1)!.version;
 

@@ -42,6 +42,7 @@
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
  * | 11 | kind 12; `full` and `exhausted`; flag 4 of kind 4 |
  * | 12 | kind 13; watches of missing keys are exact; scripts get more memory |
+ * | 13 | see `FORMAT_OF` |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
