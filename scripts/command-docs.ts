@@ -155,6 +155,7 @@ features that work. \`kvorum_version\` in \`INFO\` is the kvorum release.
 
 Despite the version, kvorum has no vector sets, search, time series, or eviction policies \`allkeys-lrm\` and \`volatile-lrm\`.
 The arrays of Redis 8.8 are not supported either. Use \`COMMAND INFO\` to check whether a command is available.
+Libraries that need search, such as LangGraph's checkpointer and Redis OM, get \`ERR unknown command\`, which the node [reports](../operations/monitoring.md#limits).
 `;
 
 interface Row {

@@ -41,6 +41,6 @@ test('doctor lists a request that clients often probe, but does not warn of it',
   const { log } = setUp();
   log.addError('ERR REPLICAOF not allowed in cluster mode', {});
   expect(judgeLimits(log.recent)).toMatchObject([
-    { level: 'ok', message: expect.stringContaining('REPLICAOF') },
+    { level: 'ok', message: expect.stringContaining('REPLICAOF'), remedy: expect.any(String) },
   ]);
 });

@@ -96,6 +96,28 @@ test('every error of a node is a limit, except those of failovers, migrations an
     expect(limitOf(text) === null, text).toBe(others.test(text));
 });
 
+test.each([
+  'FT.SEARCH',
+  'ft._list',
+  'TS.ADD',
+  'CF.ADD',
+  'CMS.QUERY',
+  'TOPK.ADD',
+  'TDIGEST.ADD',
+  'VADD',
+  'ARSET',
+])('the unknown command %s is reported without its arguments', (name) => {
+  const detail = `ERR unknown command '${name}'`;
+  expect(limitOf(unknownCommand([name, 'secret']))).toEqual({ cause: 'missing_module', detail });
+});
+
+test.each(['GTE', 'secret.example', 'FT.SEARCH secret', '@search'])(
+  'the unknown command %s is no limit',
+  (name) => {
+    expect(limitOf(unknownCommand([name, 'FT.SEARCH']))).toBeNull();
+  },
+);
+
 test('the arguments and own errors of clients are never reported', () => {
   expect(limitOf(unknownCommand(['x', 'secret needs version 5 of the cluster, which has 4']))).toBeNull();
   expect(limitOf('ERR secret is not supported: use another')).toBeNull();

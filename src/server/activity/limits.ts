@@ -5,6 +5,7 @@
  * another shard or an older release. Replayed entries have no client, and so never count. Errors that a
  * failover or a migration causes, such as `CLUSTERDOWN` and `TRYAGAIN`, are not limits.
  */
+import { isRedisOnly } from '../../store/acl/redis-only.ts';
 import { CROSS_SLOT } from '../../store/slots/footprint.ts';
 import { errorCodeOf, type ErrorReply, ERRORS, errorText } from '../errors.ts';
 
@@ -32,6 +33,7 @@ export type LimitCause =
   | 'not_in_script'
   | 'not_in_transaction'
   | 'unsupported'
+  | 'missing_module'
   | 'fixed_limit';
 
 interface Limit {
@@ -223,6 +225,14 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
       'ERR WAITAOF cannot be used with numlocal on a node that does not lead',
     ],
   },
+  missing_module: {
+    // A library that needs a module often begins with the same command as one that only looks for it.
+    isOftenProbed: true,
+    summary: 'a command needs a Redis module or data type that kvorum lacks',
+    remedy:
+      'if the application fails, turn off its feature that uses the command, or keep that data in Redis',
+    errors: [],
+  },
   fixed_limit: {
     summary: 'a request exceeds a limit that no setting raises',
     remedy: 'simplify or divide the request: see docs/reference/limits.md',
@@ -285,6 +295,14 @@ const PATTERNS_BY_CODE = Map.groupBy(
   ({ code }) => code,
 );
 
+const UNKNOWN_COMMAND = /^ERR unknown command '([\w.]{1,40})'/;
+
+/** The reply is that for any unknown command, because libraries that look for a module depend on it. */
+function missingModuleOf(error: string): LimitHit | null {
+  const [detail = '', name = ''] = UNKNOWN_COMMAND.exec(error) ?? [];
+  return isRedisOnly(name.toLowerCase()) ? { cause: 'missing_module', detail } : null;
+}
+
 /** Returns the limit that an error reply reports, or null for any other error. */
 export function limitOf(error: string): LimitHit | null {
   const patterns = PATTERNS_BY_CODE.get(errorCodeOf(error));
@@ -293,5 +311,5 @@ export function limitOf(error: string): LimitHit | null {
     const match = pattern.exec(error);
     if (match !== null) return { cause, detail: match[0] };
   }
-  return null;
+  return missingModuleOf(error);
 }

@@ -24,6 +24,9 @@ test.each([
   ['a muted reply', ['CLIENT REPLY SKIP', FORBIDDEN_CALL], 'not_in_script', 1, 'EVAL'],
   ['a discarded transaction', ['MULTI', 'SAVE', 'EXEC'], 'not_in_transaction', 1, ''],
   ['a local command', ['MIGRATE host 1 key 0 1'], 'unsupported', 1, 'MIGRATE'],
+  ["a module's command", ['FT.SEARCH index *', 'NOPE'], 'missing_module', 1, ''],
+  ["a transaction with a module's command", ['MULTI', 'TS.ADD a * 1', 'EXEC'], 'missing_module', 1, ''],
+  ["a module's muted command", ['CLIENT REPLY SKIP', 'FT._LIST'], 'missing_module', 1, ''],
 ])('a limit in %s counts once for each request', async (_, requests, cause, count, command) => {
   const { port, client } = await setUp();
   client.request(...requests, 'PING');

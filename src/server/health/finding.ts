@@ -20,7 +20,7 @@ export interface Finding {
     | 'alarms';
   readonly level: 'ok' | 'warning' | 'error';
   readonly message: string;
-  /** Present only if the level is not `ok`. */
+  /** Present if the level is not `ok`, and for a limit that clients may only have probed. */
   readonly remedy?: string;
 }
 

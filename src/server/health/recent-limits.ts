@@ -1,7 +1,7 @@
 /** The findings of `kvorum doctor` about the limits that a node's clients have hit. */
 import { RECENT_MS, type RecentLimit } from '../activity/limit-log.ts';
 import { LIMITS } from '../activity/limits.ts';
-import { type Finding, finding } from './finding.ts';
+import type { Finding } from './finding.ts';
 
 export function judgeLimits(recent: readonly RecentLimit[]): Finding[] {
   if (recent.length === 0)
@@ -14,11 +14,7 @@ export function judgeLimits(recent: readonly RecentLimit[]): Finding[] {
     const fields = Object.entries(source).flatMap(([name, value]) =>
       value === '' ? [] : `${name} ${value}`,
     );
-    return finding(
-      'limits',
-      `${summary} (${detail}): ${[when, ...fields].join(', ')}`,
-      !isOftenProbed,
-      remedy,
-    );
+    const message = `${summary} (${detail}): ${[when, ...fields].join(', ')}`;
+    return { topic: 'limits', level: isOftenProbed ? 'ok' : 'warning', message, remedy };
   });
 }

@@ -95,12 +95,26 @@ test('a watch that fails as a precaution is reported once, unlike a real conflic
   await expect.poll(() => logged(leader).at(-1)).toMatchObject({ limit: 'watch_history', command: 'EXEC' });
 });
 
+test("a module's command gets Redis's reply, and doctor gives a remedy without a warning", async () => {
+  const [follower, before] = [await cluster.follower(), await hitsOfAll()];
+  await expect(ioredisOf(follower).call('FT.INFO', 'private')).rejects.toMatchObject({
+    message: "ERR unknown command 'FT.INFO', with args beginning with: 'private' ",
+  });
+  expect(await hitsOfAll()).toBe(before + 1);
+  await expect.poll(() => logged(follower).at(-1)).toMatchObject({ limit: 'missing_module' });
+  expect((await doctor()).filter(({ message }) => message.includes('FT.INFO'))).toMatchObject([
+    { level: 'ok', remedy: expect.stringContaining('keep that data in Redis') },
+  ]);
+});
+
 const FORBIDDEN_CALL = ['EVAL', "redis.call('SUBSCRIBE', 'private')", '0'];
 
 test.each([
   ['request_size', 'PUT /v1/kv/private', 'x'.repeat(2 * MIB)],
   ['reply_size', 'GET /v1/kv/delayed', undefined],
   ['unsupported', 'POST /v1/command', ['SCRIPT', 'DEBUG', 'YES']],
+  ['missing_module', 'POST /v1/command', ['FT.SEARCH', 'private', '*']],
+  ['missing_module', 'POST /v1/transaction', { then: [['TS.GET', 'private']] }],
   [
     'not_in_script',
     'POST /v1/transaction',
