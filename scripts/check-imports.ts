@@ -84,6 +84,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'transport/dial.ts',
       'transport/handshake.ts',
       'transport/node-request.ts',
+      'store/base/double.ts',
       'transport/rpc.ts',
       'store/entry-format.ts',
       'store/slots/ranges.ts',

@@ -3,6 +3,7 @@ import type { Value } from '../common/value.ts';
 import { CommandError as CommandReplyError } from '../files/errors.ts';
 import type { Reply } from '../resp-client/reply.ts';
 import { utf8Of } from '../formats/text.ts';
+import { doubleText } from '../store/base/double.ts';
 
 export function replyOf(value: Value): Reply {
   if (value === null) return { type: 'nil' };
@@ -15,8 +16,4 @@ export function replyOf(value: Value): Reply {
   if (value instanceof CommandReplyError) return { type: 'error', text: utf8Of(value.reply) };
   if (value instanceof Map) return { type: 'map', items: [...value].flat().map(replyOf) };
   return { type: 'array', items: (value as readonly Value[]).map(replyOf) };
-}
-
-function doubleText(value: number): string {
-  return `${value}`.replace('Infinity', 'inf');
 }

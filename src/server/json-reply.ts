@@ -7,7 +7,7 @@
  * `{"map": [name, value, …]}` instead.
  */
 import { isUtf8 } from 'node:buffer';
-import { doubleText } from '../store/base/double.ts';
+import { doubleText, WHOLE_MAX } from '../store/base/double.ts';
 import { heapBytes } from '../memory/heap.ts';
 import { type ReplyLimit, SHORT_REPLY_BYTES } from './reply-limit.ts';
 import { TreeReply } from '../store/tree-reply.ts';
@@ -18,6 +18,9 @@ export const JSON_BYTES_MAX: number = Math.min(380 * 2 ** 20, Math.floor(heapByt
 const ELEMENT_BYTES = 16;
 
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
+
+/** Makes a value that `JSON.stringify` writes as the given text. Node 22 has it, but its types do not. */
+const { rawJSON } = JSON as JSON & { rawJSON: (text: string) => Json };
 
 /** An error reply: its first word and the rest. */
 export interface ReplyError {
@@ -106,7 +109,10 @@ export class JsonReply extends TreeReply<Json> {
   }
 
   override double(value: number): void {
-    this.add(Number.isFinite(value) ? value : this.#tagged('double', doubleText(value)));
+    const size = Math.abs(value);
+    if (!Number.isFinite(value)) this.add(this.#tagged('double', doubleText(value)));
+    // JavaScript would round the last digits, which matters to a client that parses them as an integer.
+    else this.add(size > Number.MAX_SAFE_INTEGER && size <= WHOLE_MAX ? rawJSON(doubleText(value)) : value);
   }
 
   protected complete(reply: Json): void {

@@ -143,6 +143,8 @@ export const FORMAT_OF = {
 
   /** Each request gets its own result of TIME, in microseconds. */
   distinctTimes: 13,
+  /** Lua converts numbers to integers as on x86-64, and scripts, ZSCAN and GEOPOS get the digits of Redis. */
+  redisNumbers: 13,
 } as const;
 
 /** Newest format that this release reads. */

@@ -4,6 +4,7 @@
  * whitespace and an empty string.
  */
 import { cString } from './c-string.ts';
+import { type Decimal, grisuDigits, grisuFindsShortest } from './grisu.ts';
 
 // In these regular expressions, a given digit can be matched in only one way. Otherwise backtracking would
 // take quadratic time on a long text.
@@ -24,6 +25,8 @@ const DIGITS_MAX = 16;
 const MANTISSA_BITS = 53;
 const EXPONENT_MIN = -1074;
 const EXPONENT_MAX = 1023;
+/** The largest integer that Redis prints with all its digits. */
+export const WHOLE_MAX: number = 2 ** 62;
 
 /**
  * Parses a number. Returns undefined if `text` is invalid or NaN, or if the number overflows to infinity or
@@ -49,8 +52,28 @@ export function parseBoundDouble(text: string): number | undefined {
   return whole === '' ? 0 : read(whole.replace(/^[ \t\n\v\f\r]+/, ''));
 }
 
-/** A double as RESP writes it: the shortest digits that read back as the same number. */
+/**
+ * A double as Redis 8 writes it: integers up to 2^62 with all digits, and other numbers with enough digits to
+ * read back the same.
+ */
 export function doubleText(value: number): string {
+  if (Number.isSafeInteger(value) || !Number.isFinite(value)) return javaScriptText(value);
+  const size = Math.abs(value);
+  if (Number.isInteger(value)) {
+    if (size <= WHOLE_MAX) return String(BigInt(value));
+  } else if (size >= 1e-3) {
+    const text = String(value);
+    const decimals = text.length - 1 - text.indexOf('.');
+    if (grisuFindsShortest(size, decimals)) return decimals < 7 || size < 1e4 ? text : value.toExponential();
+  }
+  return decimalText(value, grisuDigits(size));
+}
+
+/**
+ * The shortest digits in JavaScript's notation. Dumps have scores like this, and so do scripts and ZSCAN
+ * before log format 13.
+ */
+export function javaScriptText(value: number): string {
   if (value === Infinity) return 'inf';
   if (value === -Infinity) return '-inf';
   if (Number.isNaN(value)) return 'nan';
@@ -58,19 +81,29 @@ export function doubleText(value: number): string {
 }
 
 /**
- * Formats a finite number as Redis 8 does: integers up to 2^62 with all digits, others with the shortest
- * digits that round-trip. It switches to exponent notation at different thresholds than JavaScript.
+ * Like {@link doubleText} for a finite number, but always with the shortest digits, and with -0 as 0. Log
+ * formats 8 to 12 use it for coordinates and for the arguments that scripts pass to commands.
  */
 export function shortestText(value: number): string {
   const size = Math.abs(value);
   if (Number.isSafeInteger(value) || (size >= 1e-3 && size < 1e4)) return String(value);
-  if (Number.isInteger(value) && size <= 2 ** 62) return String(BigInt(value));
-  const scientific = value.toExponential();
-  const [mantissa = '', power = ''] = scientific.split('e');
-  const digits = mantissa.replaceAll(/\D/g, '');
-  const lastPower = Number(power) - digits.length + 1;
-  if (lastPower < 0) return lastPower > -7 || Math.abs(Number(power)) < 4 ? String(value) : scientific;
-  return lastPower < 8 ? `${value < 0 ? '-' : ''}${digits}${'0'.repeat(lastPower)}` : scientific;
+  if (Number.isInteger(value) && size <= WHOLE_MAX) return String(BigInt(value));
+  const [mantissa = '', power = ''] = size.toExponential().split('e');
+  const digits = mantissa.replace('.', '');
+  return decimalText(value, { digits, lastPower: Number(power) - digits.length + 1 });
+}
+
+/** Writes the digits of `value` with its sign. Redis switches to an exponent elsewhere than JavaScript. */
+function decimalText(value: number, { digits, lastPower }: Decimal): string {
+  const sign = value < 0 ? '-' : '';
+  const power = lastPower + digits.length - 1;
+  if (lastPower >= 0 && lastPower < 8) return sign + digits + '0'.repeat(lastPower);
+  if (lastPower < 0 && (lastPower > -7 || Math.abs(power) < 4)) {
+    const padded = digits.padStart(1 - lastPower, '0');
+    return `${sign}${padded.slice(0, lastPower)}.${padded.slice(lastPower)}`;
+  }
+  const fraction = digits.length > 1 ? `.${digits.slice(1)}` : '';
+  return `${sign}${digits.slice(0, 1)}${fraction}e${power < 0 ? '' : '+'}${power}`;
 }
 
 /**

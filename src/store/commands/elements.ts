@@ -43,7 +43,7 @@ interface Scanner<C, E> {
   readonly namesOnly?: string;
   /** The number of reply items that `write` writes for each element. */
   readonly width: 1 | 2;
-  readonly write: (element: E, reply: ReplyWriter) => void;
+  readonly write: (element: E, reply: ReplyWriter, context: Context) => void;
 }
 
 /** A packed sorted set has no index by hash, so each step of a scan hashes and orders all members. */
@@ -84,7 +84,7 @@ export function scanOf<C extends Collection, E>(
     reply.array(bare ? found.length : width * found.length);
     for (const element of found) {
       if (bare) reply.bulk(nameOf(element));
-      else write(element, reply);
+      else write(element, reply, context);
     }
   };
 }

@@ -4,7 +4,7 @@
  */
 import type { DataCommand, Run } from '../command.ts';
 import { readAs, type Context } from '../context.ts';
-import { fixedText, parseDouble, shortestText } from '../base/double.ts';
+import { doubleText, fixedText, parseDouble, shortestText } from '../base/double.ts';
 import { NOT_A_FLOAT, SYNTAX_ERROR, rejectWith } from '../errors.ts';
 import { distanceBetween, geohashText, isOnMap, type Place, placeOf, scoreOf } from '../types/geohash.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -12,7 +12,7 @@ import { SortedSet } from '../types/sorted-set.ts';
 import { commandsOf } from './rows.ts';
 import { type Addition, addMembers, PLAIN } from './sorted-sets.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
-import { followsRedis8 } from '../entry-format.ts';
+import { FORMAT_OF, followsRedis8 } from '../entry-format.ts';
 import { perArgument } from '../estimate.ts';
 
 /** Steps to compute and format a distance or a geohash. */
@@ -53,10 +53,11 @@ export function writePlace(context: Context, { longitude, latitude }: Place, rep
 
 /**
  * Before log format 8, a coordinate has 17 decimal places with trailing zeros removed; further digits would
- * be meaningless. From format 8 on it has the shortest exact representation.
+ * be meaningless. Formats 8 to 12 have the shortest exact text, and later ones that of Redis.
  */
 function writeCoordinate(context: Context, value: number, reply: ReplyWriter): void {
   meter.work(NUMBER_STEPS / 2);
+  if (context.format >= FORMAT_OF.redisNumbers) return reply.double(value, doubleText(value));
   if (followsRedis8(context)) return reply.double(value, shortestText(value));
   const text = fixedText(value, 17).replace(/\.?0+$/, '');
   reply.double(value, text === '-0' ? '0' : text);

@@ -322,7 +322,7 @@ describe('a script is stopped', () => {
     ['a table that grows', 'local t = {} for i = 1, 1e9 do t[i] = i end'],
     ['coroutines', 'local t = {} while true do t[#t + 1] = coroutine.create(function() end) end'],
     ['a string of one gigabyte', 'return string.rep("x", 1024 * 1024 * 1024)'],
-    ['a string length beyond 32 bits', 'return string.rep("x", 2^32 + 1)'],
+    ['a string length beyond 32 bits', 'return string.rep("xxxxx", 2^30)'],
     ['JSON', `${longText}return cjson.encode(t)`],
     ['MessagePack', `${longText}return cmsgpack.pack(t)`],
     ['string.format', `${longText}return string.format(string.rep("%s", 40), unpack(t))`],

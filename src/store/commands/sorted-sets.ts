@@ -1,7 +1,7 @@
 /** Commands for individual members of sorted sets. Ranges are in `sorted-set-ranges.ts`. */
 import type { DataCommand, Run } from '../command.ts';
 import { changeAs, type Context, entryAs, readAs } from '../context.ts';
-import { doubleText, parseDouble } from '../base/double.ts';
+import { doubleText, javaScriptText, parseDouble } from '../base/double.ts';
 import { NOT_A_FLOAT, SYNTAX_ERROR, rejectWith, wrongArity } from '../errors.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { someElements } from '../scripts/costs.ts';
@@ -214,9 +214,9 @@ const runScan = scanOf(SortedSet, {
   nameOf,
   namesOnly: 'noscores',
   width: 2,
-  write({ name, score }, reply) {
+  write({ name, score }, reply, { format }) {
     reply.bulk(name);
-    reply.bulk(doubleText(score));
+    reply.bulk(format >= FORMAT_OF.redisNumbers ? doubleText(score) : javaScriptText(score));
   },
 });
 

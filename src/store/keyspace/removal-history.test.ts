@@ -11,7 +11,7 @@ const KEYS = names('key', 30_000)
   .filter((key) => bucketOf(fnv1a(key)) === bucketOf(fnv1a('key:0')))
   .slice(0, 3);
 const [WATCHED, OTHER] = KEYS as [string, string];
-const STOPS = `string.rep('x', 2^32)`;
+const STOPS = `string.rep('xxxx', 2^30)`;
 
 function names(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, at) => `${prefix}:${at}`);

@@ -6,7 +6,7 @@
  * ```
  */
 import { ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
-import { doubleText } from '../base/double.ts';
+import { javaScriptText, WHOLE_MAX } from '../base/double.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
 import { invariant } from '../base/invariant.ts';
 import { BloomFilter } from '../types/bloom.ts';
@@ -33,8 +33,6 @@ import { meter } from '../base/meter.ts';
  */
 const LIST_NODE_BYTES_MAX = 8192;
 const LIST_ELEMENT_OVERHEAD_BYTES = 8;
-/** Redis does not treat larger scores as integers. */
-const WHOLE_SCORE_MAX: number = 2 ** 62;
 /**
  * Upper bound on the size of a string's dump, excluding its characters: the kind, the length and the footer.
  */
@@ -169,7 +167,7 @@ function writeSortedSet(set: SortedSet, writer: ByteWriter): void {
 
 /** Formats integer scores with all their digits, because a listpack stores only such strings as numbers. */
 function scoreText(score: number): string {
-  return Math.abs(score) <= WHOLE_SCORE_MAX && Number.isInteger(score)
+  return Math.abs(score) <= WHOLE_MAX && Number.isInteger(score)
     ? String(BigInt(score))
-    : doubleText(score);
+    : javaScriptText(score);
 }

@@ -182,6 +182,7 @@ export class ScriptCalls implements ScriptHost {
   readonly countsAll: boolean;
   readonly isGuarded: boolean;
   readonly usesWholeBudget: boolean;
+  readonly hasRedisNumbers: boolean;
   readonly hasServer: boolean;
   readonly followsRedis8: boolean;
   readonly stepLimit: number;
@@ -215,6 +216,7 @@ export class ScriptCalls implements ScriptHost {
     this.countsAll = context.format >= FORMAT_OF.scriptLimits;
     this.isGuarded = context.format >= FORMAT_OF.luaGuards;
     this.usesWholeBudget = context.format >= FORMAT_OF.largeScripts;
+    this.hasRedisNumbers = context.format >= FORMAT_OF.redisNumbers;
     this.hasServer = hasNewOptions(context);
     this.followsRedis8 = followsRedis8(context);
     this.#paysForWork = context.format >= FORMAT_OF.stepLimit;

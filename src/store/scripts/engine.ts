@@ -13,6 +13,7 @@
 import { invariant } from '../base/invariant.ts';
 import { LruTable } from '../base/lru-table.ts';
 import { addDebugFunctions, newLua, PLACE, showGlobals, addRedis8 } from './environment.ts';
+import { guardsOf } from './guards.ts';
 import type { RegisteredFunction, ScriptHost } from './host.ts';
 import { CONSTANTS_BYTES } from './lua-layout.ts';
 import {
@@ -150,7 +151,7 @@ class ScriptEngine {
     const { api, state } = lua;
     invariant(lua.host === null, `the script ${name} was started while another script is running`);
     reply.clear();
-    lua.restore(image, host.stepLimit, host.isGuarded);
+    lua.restore(image, host.stepLimit, guardsOf(host));
     lua.host = host;
     lua.countsAll = host.countsAll;
     try {

@@ -37,6 +37,8 @@ export interface ScriptHost {
   readonly isGuarded: boolean;
   /** Whether the interpreter may grow beyond its base memory. False before log format 12. */
   readonly usesWholeBudget: boolean;
+  /** Whether numbers become integers and text exactly as in Redis on x86-64. False before log format 13. */
+  readonly hasRedisNumbers: boolean;
   /** The protocol in which the script sees replies. */
   protocol: 2 | 3;
   readonly random: RedisRandom;

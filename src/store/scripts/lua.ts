@@ -239,7 +239,7 @@ export class Lua {
   /** The growth that the request has been charged for. */
   #chargedBytes = 0;
   /** The value of the global `guarded`, which is slow to access. */
-  #isGuarded = false;
+  #guards = 0;
   /** Depth of protected calls. */
   #depth = 0;
 
@@ -375,11 +375,11 @@ export class Lua {
 
   /**
    * Restores an image, which may come from another interpreter instance. `steps`: the new step limit.
-   * `isGuarded`: whether the checks of `guards.ts` apply.
+   * `guards`: which of those in `guards.ts` apply.
    */
-  restore({ data, heap }: Image, steps: number, isGuarded = false): void {
-    if (isGuarded !== this.#isGuarded) this.#internals.guarded.value = Number(isGuarded);
-    this.#isGuarded = isGuarded;
+  restore({ data, heap }: Image, steps: number, guards = 0): void {
+    if (guards !== this.#guards) this.#internals.guarded.value = guards;
+    this.#guards = guards;
     const end = this.#heapStart + heap.length;
     this.#dirtyEnd = Math.max(this.#dirtyEnd, this.#break());
     this.#depth = 0;

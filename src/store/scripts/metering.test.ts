@@ -19,6 +19,7 @@ function stepsOf(code: string): number {
     callSteps: 0,
     countsAll: true,
     isGuarded: true,
+    hasRedisNumbers: true,
     usesWholeBudget: true,
     hasServer: true,
     followsRedis8: true,

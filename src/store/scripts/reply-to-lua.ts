@@ -1,7 +1,7 @@
 /**
  * Converts a command's reply for a script, as Redis does for RESP2, or for RESP3 after `redis.setresp(3)`.
  */
-import { doubleText } from '../base/double.ts';
+import { doubleText, javaScriptText } from '../base/double.ts';
 import type { Lua, State } from './lua.ts';
 import { type Recording, TOKEN } from '../recording.ts';
 
@@ -98,7 +98,8 @@ class Pusher {
 
   #double(value: number, digits: string | undefined): void {
     if (this.#protocol === 2) {
-      this.#lua.pushString(this.#state, digits ?? doubleText(value));
+      const textOf = this.#lua.host?.hasRedisNumbers === true ? doubleText : javaScriptText;
+      this.#lua.pushString(this.#state, digits ?? textOf(value));
       return;
     }
     this.#lua.api.lua_createtable(this.#state, 0, 0);

@@ -17,6 +17,7 @@ import { snapshotOf } from '../../../src/store/testing/harness.ts';
 import { commandOf, type Group, Source } from '../../differential/group.ts';
 import { commandsFor } from '../../differential/newer-recordings.ts';
 import { NEWER } from '../../differential/newer.ts';
+import { BOUNDARIES, evaluation, numberCases, USES } from '../../differential/number-cases.ts';
 import { replicatedGroups } from '../../soak/replicas/commands.ts';
 import { callOfSample, filled, SAMPLES } from '../../support/steps/samples.ts';
 import { folder } from '../../support/resources.ts';
@@ -204,6 +205,27 @@ test.each(RELEASES.slice(1))(
     }
   },
 );
+
+test.each(['0.4.0', '0.9.0'])('numbers have the same results and prices as in release %s', (version) => {
+  const pair = new Pair(version);
+  const stored = releaseOf(version).format >= FORMAT_OF.budgets ? TIMED : SEEN;
+  // One number at a time where a limit stops the script.
+  const repetitions = USES.filter((use) => use.includes(':rep(')).flatMap((use) =>
+    BOUNDARIES.map((number) => evaluation(use, [number])),
+  );
+  const places = [
+    ['GEOADD', 'places', '-151.7', '39.78491', 'a', '0.00001', '1', 'b'],
+    ['GEOPOS', 'places', 'a', 'b'],
+    ['DUMP', 'scores'],
+  ];
+  for (const args of [...numberCases().flatMap(({ commands }) => commands), ...repetitions, ...places]) {
+    const [name, script, ...rest] = args;
+    const wrapped = stored.replace('redis.pcall(unpack(ARGV))', () => `(function() ${script} end)()`);
+    pair.apply(name === 'EVAL' ? [name, wrapped, ...rest] : ['EVAL', stored, '0', ...args]);
+    expect(pair.old.peek('seen')).toBeDefined();
+  }
+  pair.expectSameDigest();
+});
 
 test.each(RELEASES)('a SORT in a script has the same keys as in release $version', ({ version }) => {
   const pair = new Pair(version);

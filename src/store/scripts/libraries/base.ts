@@ -8,6 +8,7 @@ import { cString } from '../../base/c-string.ts';
 import { ALL_RESULTS, type HostFunction, INDEX, type Lua, ScriptStopped, type State, TYPE } from '../lua.ts';
 import { backingOf, isProtected, pushShownMetatable } from '../protection.ts';
 import { format } from './format.ts';
+import { checkInt, hasRedisNumbers } from './integers.ts';
 
 const READONLY = 'Attempt to modify a readonly table';
 /** Maximum number of pattern items that make the matcher recurse. */
@@ -50,7 +51,7 @@ const tonumber: HostFunction = (lua, state) => {
   const { api } = lua;
   const base = api.lua_gettop(state) < 2 ? 10 : Math.trunc(api.luaL_optinteger(state, 2, 10));
   if (base === 10) {
-    // The interpreter's C library would accept a bare `0x` prefix as a number.
+    // Before log format 13, the interpreter would accept a bare `0x` prefix as a number.
     if (api.lua_type(state, 1) === TYPE.string && PREFIX_ALONE.test(lua.string(state, 1)))
       api.lua_pushnil(state);
     else return lua.callBuiltin(state, 'tonumber');
@@ -185,8 +186,10 @@ const RANGE_63 = 2 ** 63;
  * String positions are 32-bit integers in this interpreter and 64-bit integers in Redis. Clamps a larger
  * position to the 32-bit range.
  */
-function clampPosition({ api }: Lua, state: State, arg: number): void {
-  if (api.lua_type(state, arg) !== TYPE.number) return;
+function clampPosition(lua: Lua, state: State, arg: number): void {
+  const { api } = lua;
+  const type = api.lua_type(state, arg);
+  if (type !== TYPE.number && !(type === TYPE.string && hasRedisNumbers(lua))) return;
   const position = api.lua_tonumber(state, arg);
   if (!(Math.abs(position) >= RANGE_31 && Math.abs(position) < RANGE_63)) return;
   api.lua_pushnumber(state, Math.sign(position) * (RANGE_31 - 1));
@@ -204,7 +207,7 @@ function clamping(name: string): HostFunction {
 /** Replaces `string.rep`, because the original is slow: it appends byte by byte. */
 const rep: HostFunction = (lua, state) => {
   const text = lua.checkString(state, 1);
-  const times = Math.trunc(lua.api.luaL_checknumber(state, 2));
+  const times = checkInt(lua, state, 2);
   const length = times > 0 ? text.length * times : 0;
   if (length > lua.memoryMax) throw new ScriptStopped('memory');
   if (length > MAX_STRING_BYTES) throw new ScriptStopped('length');
@@ -229,7 +232,8 @@ function isTooComplex(pattern: string): boolean {
 function matching(name: string, plainArg: number | null): HostFunction {
   return (lua, state) => {
     const { api } = lua;
-    clampPosition(lua, state, 3);
+    // The third argument of `gsub` is the replacement, which entries before log format 13 clamp too.
+    if (name !== 'gsub' || !hasRedisNumbers(lua)) clampPosition(lua, state, 3);
     if (api.lua_type(state, 2) !== TYPE.string || api.lua_objlen(state, 2) <= PATTERN_ITEMS_MAX)
       return lua.callBuiltin(state, name);
     const plain = plainArg !== null && api.lua_toboolean(state, plainArg) !== 0;

@@ -4,6 +4,7 @@
  * ends.
  */
 import { INDEX, TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
+import { checkInt } from './integers.ts';
 
 const INVALID_NUMBERS = ['off', 'on', 'null'] as const;
 
@@ -93,7 +94,7 @@ function integer(
 ): void {
   const { api } = lua;
   if (api.lua_type(state, arg) !== TYPE.nil) {
-    const value = Math.trunc(api.luaL_checknumber(state, arg));
+    const value = checkInt(lua, state, arg);
     // Like the original, always reports argument 1 as the invalid one.
     if (!(min <= value && value <= max))
       lua.failArgument(state, 1, `expected integer between ${min} and ${max}`);

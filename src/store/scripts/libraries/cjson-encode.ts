@@ -3,6 +3,7 @@ import { TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
 import { formatG, FRACTION_STEPS } from '../numbers.ts';
 import { readConfig, type CjsonConfig, ARRAY_MARK } from './cjson-config.ts';
 import { Escapes } from './escapes.ts';
+import { hasRedisNumbers } from './integers.ts';
 
 const SHORT_ESCAPES: Readonly<Record<string, string>> = {
   '"': '\\"',
@@ -163,7 +164,8 @@ class Encoder {
     while (api.lua_next(state, -2) !== 0) {
       this.#lua.charge(KEY_STEPS);
       const key = api.lua_type(state, -2) === TYPE.number ? api.lua_tonumber(state, -2) : 0;
-      if (!Number.isInteger(key) || key < 1) {
+      const isWhole = Number.isInteger(key) || (key === Infinity && hasRedisNumbers(this.#lua));
+      if (!isWhole || key < 1) {
         api.lua_settop(state, -3);
         return -1;
       }

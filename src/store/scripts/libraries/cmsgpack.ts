@@ -1,6 +1,7 @@
 /** `cmsgpack`: MessagePack, in the dialect of antirez's lua-cmsgpack 0.4.0. */
 import { TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
 import { OBJECT_BYTES, SLOT_BYTES } from '../../base/meter.ts';
+import { checkLong, optionalLong } from './integers.ts';
 
 /** Tables that are nested more deeply are packed as nil. This also terminates cyclic tables. */
 const NESTING_MAX = 16;
@@ -327,10 +328,11 @@ function unpackFrom(lua: Lua, state: State, limit: number, offset: number): numb
   const { api } = lua;
   const text = lua.checkString(state, 1);
   if (offset < 0 || limit < 0)
-    // Like lua-cmsgpack, the message reports the input length instead of the limit.
-    lua.fail(state, `Invalid request to unpack with offset of ${offset} and limit of ${text.length}.`);
+    // Like lua-cmsgpack, the message reports the input length instead of the limit, and 32 bits of the
+    // offset.
+    lua.fail(state, `Invalid request to unpack with offset of ${offset | 0} and limit of ${text.length}.`);
   if (offset > text.length)
-    lua.fail(state, `Start offset ${offset} greater than input length ${text.length}.`);
+    lua.fail(state, `Start offset ${offset | 0} greater than input length ${text.length}.`);
   lua.charge(text.length >> 4);
   const all = limit === 0 && offset === 0;
   const unpacker = new Unpacker(lua, state, text, offset);
@@ -346,14 +348,14 @@ function unpackFrom(lua: Lua, state: State, limit: number, offset: number): numb
 const unpack: HostFunction = (lua, state) => unpackFrom(lua, state, 0, 0);
 
 const unpackOne: HostFunction = (lua, state) => {
-  const offset = lua.api.luaL_optinteger(state, 2, 0);
+  const offset = optionalLong(lua, state, 2, 0);
   lua.api.lua_settop(state, 1);
   return unpackFrom(lua, state, 1, offset);
 };
 
 const unpackLimit: HostFunction = (lua, state) => {
-  const limit = lua.api.luaL_checkinteger(state, 2);
-  const offset = lua.api.luaL_optinteger(state, 3, 0);
+  const limit = checkLong(lua, state, 2);
+  const offset = optionalLong(lua, state, 3, 0);
   lua.api.lua_settop(state, 1);
   return unpackFrom(lua, state, limit, offset);
 };

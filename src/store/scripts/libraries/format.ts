@@ -6,6 +6,7 @@ import { cString } from '../../base/c-string.ts';
 import type { HostFunction, Lua, State } from '../lua.ts';
 import { toInt64 } from '../numbers.ts';
 import { Escapes } from './escapes.ts';
+import { hasRedisNumbers } from './integers.ts';
 
 /** Matches flags, width and precision, with as many characters of each as the original accepts. */
 const SPECIFICATION = /(?<flags>[-+ #0]*)(?<width>\d{0,2})(?:(?<point>\.)(?<precision>\d{0,2}))?/y;
@@ -59,13 +60,16 @@ function signed(value: number, specification: Specification): string {
   return integer(String(whole).replace('-', ''), sign, specification);
 }
 
-function unsigned(value: number, conversion: string, specification: Specification): string {
+function unsigned(lua: Lua, value: number, conversion: string, specification: Specification): string {
   const large = value >= 2 ** 63;
   const whole = large ? (value < 2 ** 64 ? BigInt(value) : 0n) : BigInt.asUintN(64, BigInt(toInt64(value)));
   if (conversion === 'u') return integer(String(whole), '', specification);
   const marked = specification.flags.includes('#');
   if (conversion === 'o') {
     const digits = whole.toString(8);
+    // `#` demands a leading 0, even where a precision of 0 leaves no digit.
+    if (marked && whole === 0n && specification.precision === 0 && hasRedisNumbers(lua))
+      return padded(digits, specification);
     return integer(marked && whole !== 0n ? `0${digits}` : digits, '', specification);
   }
   const text = integer(whole.toString(16), marked && whole !== 0n ? '0x' : '', specification);
@@ -125,7 +129,9 @@ export const format: HostFunction = (lua, state) => {
     const conversion = text[at++] ?? '';
     switch (conversion) {
       case 'c': {
-        const code = Number(toInt64(api.luaL_checknumber(state, arg))) & 0xff;
+        const value = api.luaL_checknumber(state, arg);
+        // x86 converts a number outside the range of an `int` to -2^31, whose lowest byte is 0.
+        const code = Math.abs(value) >= 2 ** 31 && hasRedisNumbers(lua) ? 0 : Number(toInt64(value)) & 0xff;
         const shown = padded(String.fromCharCode(code), specification);
         // Lua's own `string.format` uses C strings, so everything after a zero byte is lost.
         result += cString(shown);
@@ -139,7 +145,7 @@ export const format: HostFunction = (lua, state) => {
       case 'u':
       case 'x':
       case 'X':
-        result += unsigned(api.luaL_checknumber(state, arg), conversion, specification);
+        result += unsigned(lua, api.luaL_checknumber(state, arg), conversion, specification);
         break;
       case 'e':
       case 'E':

@@ -7,8 +7,9 @@ import { pushReply } from '../reply-to-lua.ts';
 import { Recording } from '../../recording.ts';
 import { sha1 } from '../sha1.ts';
 import { SCRIPT_FLAGS, type RegisteredFunction, type ScriptFlag, type ScriptHost } from '../host.ts';
-import { shortestText } from '../../base/double.ts';
+import { doubleText, shortestText } from '../../base/double.ts';
 import { replySteps, WORD_STEPS } from '../reply-steps.ts';
+import { hasRedisNumbers } from './integers.ts';
 
 /**
  * Cost of reading one argument or converting one value of a reply. For the cost of commands, see `costs.ts`.
@@ -94,6 +95,8 @@ function numberText(lua: Lua, state: State, index: number): string {
   const value = lua.api.lua_tonumber(state, index);
   if (Number.isNaN(value)) return lua.isNegativeNaN(state, index) ? '-nan' : 'nan';
   if (!Number.isInteger(value)) lua.surcharge(FRACTION_STEPS.long);
+  // Adding 0 turns -0 into 0.
+  if (hasRedisNumbers(lua)) return doubleText(value + 0);
   return lua.host?.followsRedis8 === true && Number.isFinite(value)
     ? shortestText(value)
     : formatG(value, 17);
@@ -163,7 +166,7 @@ const setRepl: HostFunction = (lua, state) => {
   const wanted = lua.host.followsRedis8 ? 'one argument' : 'two arguments';
   if (lua.api.lua_gettop(state) !== 1) raiseError(lua, state, `redis.set_repl() requires ${wanted}.`);
   const flags = Math.trunc(lua.api.lua_tonumber(state, -1));
-  if (flags < 0 || flags > REPLICATION_FLAGS_MAX)
+  if (flags < 0 || flags > REPLICATION_FLAGS_MAX || (Number.isNaN(flags) && hasRedisNumbers(lua)))
     raiseError(lua, state, 'Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.');
   return 0;
 };

@@ -10,6 +10,7 @@
  */
 import { cString } from '../../base/c-string.ts';
 import type { HostFunction, Lua, State } from '../lua.ts';
+import { hasRedisNumbers, optionalLong } from './integers.ts';
 
 const INTEGER_BYTES_MAX = 32;
 const INT_MAX = 0x7fff_ffff;
@@ -209,7 +210,7 @@ const unpack: HostFunction = (lua, state) => {
   const { api } = lua;
   const format = formatOf(lua, state);
   const data = lua.checkString(state, 2);
-  const start = api.luaL_optinteger(state, 3, 1);
+  const start = optionalLong(lua, state, 3, 1);
   if (start === 0) lua.failArgument(state, 3, 'offset must be 1 or greater');
   let position = start - 1;
   let results = 0;
@@ -249,7 +250,8 @@ const unpack: HostFunction = (lua, state) => {
         if (size === 0) {
           if (results === 0 || api.lua_isnumber(state, -1) === 0)
             lua.fail(state, "format 'c0' needs a previous size");
-          size = api.lua_tonumber(state, -1) >>> 0;
+          const given = api.lua_tonumber(state, -1);
+          size = hasRedisNumbers(lua) ? Number(toBits(given)) : given >>> 0;
           api.lua_settop(state, -2);
           results--;
           need(size);
@@ -271,7 +273,8 @@ const unpack: HostFunction = (lua, state) => {
     position += size;
     lua.charge(ITEM_STEPS + (size >> 4));
   }
-  api.lua_pushnumber(state, position + 1);
+  // Only an empty format accepts a start beyond 2^53, where `position` is rounded.
+  api.lua_pushnumber(state, format.text === '' ? start : position + 1);
   return results + 1;
 };
 

@@ -124,6 +124,13 @@ describe('a key', () => {
     expect(await ask(`GET /v1/kv/${args[1]}`)).toMatchObject({ json, headers: { 'kvorum-type': args[1] } });
   });
 
+  test('keeps all digits of a score above 2^53, as do the replies of commands', async () => {
+    const score = '1008923625979052032';
+    await run('ZADD', 'packed', score, 'm');
+    expect((await ask('GET /v1/kv/packed')).text).toBe(`[["m",${score}]]`);
+    expect((await ask('POST /v1/command', ['ZINCRBY', 'packed', '0', 'm'])).text).toBe(`{"result":${score}}`);
+  });
+
   test('is written only once when a request is retried with the same Idempotency-Key', async () => {
     const headers = { 'idempotency-key': 'once', 'if-none-match': '*' };
     const { etag } = (await ask('PUT /v1/kv/i', 'v', headers)).headers;

@@ -15,8 +15,35 @@ import { until } from '../../../support/wait.ts';
 import { LATEST, PreviousRelease, RELEASES } from '../../../support/release.ts';
 import { fixedSequences, GROUPS, HTTP, randomRequests, TAGS } from './requests.ts';
 
+interface Correction {
+  readonly request: RegExp;
+  /** Removes what may differ from a reply. Without it, the replies may differ in any way. */
+  readonly unchanged?: (reply: string) => string;
+  readonly reason: string;
+}
+
 /** Results that differ from the latest release on purpose. Empty the list when a release is added. */
-const CORRECTED: readonly { readonly request: RegExp; readonly reason: string }[] = [];
+const CORRECTED: readonly Correction[] = [
+  {
+    request: /./,
+    unchanged: (reply) =>
+      reply
+        .replaceAll(/^\$\d+/gm, '$')
+        .replaceAll(/\d+(?:\.\d+)?(?:e[+-]\d+)?/g, (text) => String(Number(text))),
+    reason: 'doubles have the digits of Redis',
+  },
+  {
+    request:
+      /^FCALL|local function int\(|(?:string\.\w+|randomseed|exp|select|tonumber)\(.*(?:\^|\/0|\de\d|\d{10})/i,
+    reason: 'Lua converts large numbers to integers as Redis does',
+  },
+];
+
+function isCorrected(args: Args, old: string, now: string): boolean {
+  return CORRECTED.some(
+    (each) => each.request.test(args.join(' ')) && each.unchanged?.(old) === each.unchanged?.(now),
+  );
+}
 
 const TIMEOUT_MS = 300_000;
 const RETURNS_ID = /^KVORUM\.(LEASE(?= GRANT)|SESSION(?= OPEN)|LOCK(?= ))/;
@@ -97,7 +124,7 @@ function compare(requests: readonly Args[], expected: string[], actual: string[]
     if (hasFailed ? now.split(' ')[0] === old.split(' ')[0] : now === old) same += hasFailed ? 0 : 1;
     // After an allowed difference, the clusters may hold different data.
     else if (hasFailed && !now.startsWith('-')) break;
-    else if (CORRECTED.some((each) => each.request.test(args.join(' ')))) break;
+    else if (isCorrected(args, old, now)) break;
     else {
       const sent = requests.slice(0, at + 1).map((each) => JSON.stringify(each).slice(0, 300));
       expect(now, `${title}, the last of:\n${sent.join('\n')}\n`).toBe(old);
