@@ -15,16 +15,12 @@ export type Value =
  *   arrays.
  * - `kind`: only type and length count, at all levels. Used for random choices and timestamps.
  * - `time`: integers may differ by 30 s, in ms or s; everything else must be equal.
- * - `numbers`: floating point numbers are compared as numbers, with a relative tolerance of 1e-14.
- * - `doubles`: numbers may be written differently, but must be the same double.
  * - a function: returns true if the replies are equivalent.
  */
 export type Comparison =
   | 'unordered'
   | 'kind'
   | 'time'
-  | 'numbers'
-  | 'doubles'
   | ((expected: Value, actual: Value, args: readonly string[]) => boolean);
 
 /** Reads one reply from its bytes as latin1 characters. */
@@ -85,10 +81,6 @@ export function areEquivalent(
       return shape(one) === shape(other);
     case 'time':
       return closeBy(one, other, (a, b) => Math.abs(a - b) <= TOLERANCE_MS);
-    case 'numbers':
-      return closeBy(one, other, (a, b) => Math.abs(a - b) <= Math.max(Math.abs(a), Math.abs(b)) / 1e14);
-    case 'doubles':
-      return closeBy(one, other, (a, b) => a === b);
     default:
       return comparison(one, other, args);
   }

@@ -18,10 +18,8 @@ const DIFFERENCES: readonly ((name: string, args: readonly string[]) => boolean)
   (name, args) => name === 'lset' && args[2] === '9223372036854775807',
   // FUNCTION RESTORE of a payload whose checksum is 0.
   (name, args) => name === 'function' && args.some((arg) => arg.endsWith('\0'.repeat(8))),
-  // Scripts that read the Redis version, whose patch number differs, or call `frexp` where C leaves the
-  // result unspecified.
-  (name, [, script = '']) =>
-    name.startsWith('eval') && /REDIS_VERSION|frexp\(-?(?:1e308|1\/0|0\/0|math.huge)/.test(script),
+  // Scripts that read the Redis version, whose patch number differs.
+  (name, [, script = '']) => name.startsWith('eval') && script.includes('REDIS_VERSION'),
 ];
 
 /** `earlier`: the commands before this one in its sequence. */

@@ -5,8 +5,8 @@
  *
  * With `--shards N`, kvorum is a proxy of that many shards: see `sharded.ts`.
  *
- * `--server` is the executable of Redis 8.6, or of Valkey 9.1, which is tested only with its group in
- * `newer.ts`.
+ * `--server` is the executable of Redis 8.6. Redis 8.8 and Valkey 9.1 are tested only with their groups in
+ * `newer.ts`, and Redis 8.8 also with `numbers`.
  *
  * Commands come in sequences of {@link SEQUENCE}. Each sequence has its own seed and starts on an empty
  * server. All groups are mixed, so that different types use the same keys. A difference is reduced to the
@@ -22,6 +22,7 @@ import { crossShard } from './cross-shard.ts';
 import { databases } from './databases.ts';
 import { commandOf, type Group, SECOND, Source } from './group.ts';
 import { comparisonOf, loadGroups } from './groups.ts';
+import { group as numbers } from './groups/numbers.ts';
 import { differsOnPurpose } from './intended.ts';
 import { NEWER } from './newer.ts';
 import { RedisServer, serverVersion } from './redis-server.ts';
@@ -254,7 +255,7 @@ const { values } = parseArgs({
 });
 const version = serverVersion(values.server);
 const isValkey = version.startsWith('Valkey');
-const ownGroups = isValkey ? NEWER.valkey : version.includes(' v=8.8.') ? NEWER.redis88 : null;
+const ownGroups = isValkey ? NEWER.valkey : version.includes(' v=8.8.') ? [...NEWER.redis88, numbers] : null;
 if (ownGroups === null && !version.includes(' v=8.6.'))
   throw new Error(
     `${values.server} is not Redis 8.6, Redis 8.8 or Valkey: install one and pass it with --server, see docs/internals/testing.md`,

@@ -211,12 +211,4 @@ export const group: Group = {
     (source) => ['ZRANGE', source.pick([STORED, key(source)]), '0', '-1', 'WITHSCORES'],
     (source) => ['GEOPOS', STORED, ...source.some(() => member(source), 4)],
   ],
-  compare: {
-    geopos: 'doubles',
-    geosearch: 'doubles',
-    georadius: 'doubles',
-    georadius_ro: 'doubles',
-    georadiusbymember: 'doubles',
-    georadiusbymember_ro: 'doubles',
-  },
 };

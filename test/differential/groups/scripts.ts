@@ -118,9 +118,7 @@ function key(source: Source): string {
 function typed(source: Source, field: string, inner: () => string): string {
   switch (field) {
     case 'double':
-      // Only numbers that `%.17g` formats the same as the shortest text that round-trips, so that both
-      // servers print them alike.
-      return source.pick(['0', '1', '-1', '2.5', '-0.25', '1/0', '-1/0', '2^53', '123456789012345']);
+      return number(source);
     case 'big_number':
       return source.pick(['"12345678901234567890"', '"-1"', '"a\\r\\nb"', '5']);
     case 'map':
@@ -185,7 +183,7 @@ const call = (source: Source): string => {
     () => `"sadd",${set},1,${source.below(9)}`,
     () => `"sismember",${set},1`,
     () => `"smembers",${set}`,
-    () => `"zadd",${k},1.5,"m",2,"n"`,
+    () => `"zadd",${k},${number(source)},"m",2,"n"`,
     () => `"zscore",${k},"m"`,
     () => `"zrange",${k},0,-1,"withscores"`,
     () => `"zpopmin",${k}`,
@@ -441,7 +439,10 @@ const expression = (source: Source): string =>
     () =>
       `(function() local r = {} for a, b in string.gmatch(${quoted(source.pick(SUBJECTS))}, ${quoted(source.pick(PATTERNS))}) do r[#r+1] = tostring(a) .. tostring(b) if #r > 20 then break end end return table.concat(r, "|") end)()`,
     () =>
-      `string.${source.pick(['upper', 'lower', 'len', 'reverse', 'byte', 'char', 'rep', 'sub'])}(${source
+      `string.${source.pick(['upper', 'lower', 'len', 'reverse', 'byte', 'char', 'sub'])}(${source.some(() => value(source, 4), 3).join(',')})`,
+    // Without counts that would build a huge string.
+    () =>
+      `string.rep(${source
         .some(() => value(source, 4).replace(/e\d{2,}/, 'e3'), 3)
         .filter((each) => !/\^|\/0|e20|1e1|1125899|123456|65535|65536/.test(each))
         .join(',')})`,
@@ -456,7 +457,7 @@ const expression = (source: Source): string =>
     () => `#${value(source, 2)}`,
     () =>
       `math.${source.pick(['floor', 'ceil', 'abs', 'sqrt', 'max', 'min', 'fmod', 'modf', 'frexp', 'pow'])}(${source.some(() => aNumber(source), 2).join(',')})`,
-    () => `math.ldexp(${aNumber(source)},${source.small()})`,
+    () => `math.ldexp(${aNumber(source)},${source.chance(0.5) ? source.small() : number(source)})`,
     () => `table.concat(${value(source, 2)}, ${text(source)})`,
     () => `unpack(${value(source, 2)})`,
     () => `select(${source.chance(0.8) ? source.small() : text(source)}, 1, 2, 3)`,
@@ -485,7 +486,7 @@ const expression = (source: Source): string =>
       `struct.unpack(${quoted(structFormat(source))}, ${quoted(bytes(source) + bytes(source))}${source.pick(['', ',1', ',2', ',5', ',0', ',-1', ',99'])})`,
     () => `struct.size(${quoted(structFormat(source))})`,
     () =>
-      `bit.${source.pick(['tobit', 'bnot', 'band', 'bor', 'bxor', 'lshift', 'rshift', 'arshift', 'rol', 'ror', 'bswap', 'tohex'])}(${source.some(() => value(source, 4).replace(/1e\+?\d+|1\/0|2\^6\d/, '77'), 3).join(',')})`,
+      `bit.${source.pick(['tobit', 'bnot', 'band', 'bor', 'bxor', 'lshift', 'rshift', 'arshift', 'rol', 'ror', 'bswap', 'tohex'])}(${source.some(() => value(source, 4), 3).join(',')})`,
     () => `redis.sha1hex(${text(source)})`,
     () =>
       `redis.${source.pick(['status_reply', 'error_reply'])}(${source.pick(['', text(source), '"MY err"', '"-MY err"', '"x"', '1', '"a","b"'])})`,
@@ -501,7 +502,7 @@ const expression = (source: Source): string =>
     () =>
       `redis.${source.pick(['REDIS_VERSION', 'REDIS_VERSION_NUM', 'LOG_DEBUG', 'REPL_ALL', 'nosuch', 'LOG_WARNING'])}`,
     () =>
-      `(function() math.randomseed(${source.pick(['0', '1', '-5', '123456', '2^31-1'])}) return math.random(), math.random(${source.pick(['', '10', '5,7', '0', '7,5', '1,2,3', '"x"'])}) end)()`,
+      `(function() math.randomseed(${number(source)}) return math.random(), math.random(${source.pick(['', '10', '5,7', '0', '7,5', '1,2,3', '"x"'])}) end)()`,
     () =>
       `xpcall(function() ${source.pick(['error("x")', 'return 1, 2', 'local a = nil + 1', 'error({err="x"})'])} end, function(e) return show(e) end)`,
     () => `coroutine.wrap(function(...) coroutine.yield(...) return 5 end)(${value(source)})`,
@@ -692,15 +693,9 @@ function taken(reply: Value): string {
   return 'text' in reply ? reply.text.replace(/^ERR Function \w+ already exists/, 'taken') : '';
 }
 
-/**
- * kvorum formats scores with fewer digits than Redis, and those above 10^17 with more. Scripts return them as
- * strings, or inside strings. The sign of a NaN depends on the machine.
- */
-function equalIgnoringDigits(one: Value, other: Value): boolean {
-  const text = (value: Value): string =>
-    JSON.stringify(value)
-      .replaceAll('-nan', 'nan')
-      .replaceAll(/-?\d+\.\d+(?:e[+-]?\d+)?|-?\d+e[+-]?\d+|-?\d{18,}/g, (digits) => String(Number(digits)));
+/** The sign of a NaN depends on the machine and its C library. */
+function equalButForNanSigns(one: Value, other: Value): boolean {
+  const text = (value: Value): string => JSON.stringify(value).replaceAll('-nan', 'nan');
   return text(one) === text(other);
 }
 
@@ -767,12 +762,12 @@ export const group: Group = {
     ]),
   ],
   compare: {
-    eval: equalIgnoringDigits,
-    eval_ro: equalIgnoringDigits,
-    evalsha: equalIgnoringDigits,
-    evalsha_ro: equalIgnoringDigits,
-    fcall: equalIgnoringDigits,
-    fcall_ro: equalIgnoringDigits,
+    eval: equalButForNanSigns,
+    eval_ro: equalButForNanSigns,
+    evalsha: equalButForNanSigns,
+    evalsha_ro: equalButForNanSigns,
+    fcall: equalButForNanSigns,
+    fcall_ro: equalButForNanSigns,
     // In Redis, a hash table determines the order of libraries and functions.
     'function|list': (one, other) => unorderedText(one) === unorderedText(other),
     // Because that order differs, the two servers can report different names when several functions already

@@ -1,4 +1,5 @@
 /** Sorted sets. */
+import { formatG } from '../../../src/store/scripts/numbers.ts';
 import { unorderedText, type Comparison, type Value } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
@@ -22,6 +23,9 @@ const SCORES = [
   'inf',
   '-inf',
   '100',
+  '1008923625979052032',
+  '9223372036854775807',
+  '1e-7',
 ];
 
 /**
@@ -192,16 +196,26 @@ function several(source: Source): string[] {
   ];
 }
 
-/** Compares members and scores without their order, which means nothing if Redis uses a skip list. */
-const scan: Comparison = (expected, actual) => scanned(expected) === scanned(actual);
+/**
+ * Compares members and scores without their order, which means nothing if Redis uses a skip list. Redis then
+ * also prints scores with 17 digits, unlike in all other replies.
+ */
+const scan: Comparison = (expected, actual) =>
+  [(text: string) => text, seventeenDigits].some(
+    (print) => scanned(expected, (text) => text) === scanned(actual, print),
+  );
 
-function scanned(value: Value): string {
+function seventeenDigits(score: string): string {
+  return formatG(Number(score.replace('inf', 'Infinity')), 17);
+}
+
+function scanned(value: Value, print: (score: string) => string): string {
   if (!('items' in value) || value.items.length !== 2) return unorderedText(value);
   const [cursor, found] = value.items as [Value, Value];
   if (!('items' in found)) return unorderedText(value);
   const texts = found.items.map((item, at) => {
     const text = 'text' in item ? item.text : '';
-    return at % 2 === 0 ? text : String(Number(text.replace('inf', 'Infinity')));
+    return at % 2 === 0 ? text : print(text);
   });
   const pairs = texts.flatMap((text, at) => (at % 2 === 0 ? [`${text} ${texts[at + 1]}`] : []));
   return `${unorderedText(cursor)} ${found.type} ${pairs.sort().join()}`;
@@ -288,23 +302,6 @@ export const group: Group = {
     ],
   ],
   compare: {
-    zadd: 'numbers',
-    zincrby: 'numbers',
-    zscore: 'numbers',
-    zmscore: 'numbers',
-    zrange: 'numbers',
-    zrevrange: 'numbers',
-    zrangebyscore: 'numbers',
-    zrevrangebyscore: 'numbers',
-    zpopmin: 'numbers',
-    zpopmax: 'numbers',
-    bzpopmin: 'numbers',
-    bzpopmax: 'numbers',
-    zmpop: 'numbers',
-    bzmpop: 'numbers',
-    zunion: 'numbers',
-    zinter: 'numbers',
-    zdiff: 'numbers',
     zrandmember: 'kind',
     zscan: scan,
   },
