@@ -1,4 +1,6 @@
 /** The store's clock. */
+import { MicrosecondClock, withFraction } from '../store/base/microsecond-clock.ts';
+import type { LocalClock } from '../store/context.ts';
 import { LogTime } from '../store/keyspace/log-time.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 
@@ -14,8 +16,15 @@ export function clockOf(machine: StateMachine): () => number {
     // Reading the monotonic clock takes as long as reading a key, so it is read at most once per millisecond.
     if (clock !== shown || time > at) {
       shown = clock;
-      at = logTime.now(clock, performance.now(), time);
+      at = Math.floor(logTime.now(clock, performance.now(), time));
     }
     return at;
   };
+}
+
+/** Returns the clock for TIME. `now`: the result of {@link clockOf}. */
+export function localClockOf(now: () => number): LocalClock {
+  const clock = new MicrosecondClock();
+  const wall = withFraction(() => Date.now(), performance);
+  return (after) => clock.read(Math.max(now(), wall()), after);
 }

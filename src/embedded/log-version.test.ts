@@ -90,6 +90,11 @@ test.each<[string, number, (store: Store) => unknown]>([
     },
   ],
   [
+    'a script that reads the time',
+    13,
+    (store) => store.execute(['EVAL', "redis.call('SET', 'a', 2, 'EX', redis.call('TIME')[2] + 9)", 0]),
+  ],
+  [
     'a function and a snapshot',
     6,
     (store) => {

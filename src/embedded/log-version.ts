@@ -26,6 +26,8 @@ const QUOTED_WORD = /(?<=['"[])[\w.+]+(?=['"\]])/g;
 const CODE_OF_VERSION_8 = /\bos\.clock\b|\bdecode_array_with_array_mt\b|call\(\s*['"]wait(?:aof)?['"]/i;
 const WORD_OF_VERSION_8 =
   /^(?:b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpopm(?:in|ax)|idmp|idmpauto|kvorum\.lease)$/;
+/** Script features whose results older versions get wrong. */
+const CODE_OF_VERSION_13 = /call\s*\(?\s*['"](?:time|pubsub)['"]|\bmath\.randomseed\b/i;
 /** From this version on, scripts have every command and option. */
 const VERSION_OF_ALL_COMMANDS = Math.max(
   FORMAT_OF.redis8,
@@ -87,10 +89,11 @@ export function versionFor(machine: StateMachine, command: DataCommand, args: re
   const { format } = machine;
   if (format >= FORMAT_MAX) return format;
   if (command.name === 'eval' && overfillsCache(machine, args[1] ?? '')) return FORMAT_OF.scriptEviction;
-  if (command.runsScripts === true)
-    return format >= VERSION_OF_ALL_COMMANDS
-      ? format
-      : Math.max(format, versionOfScript(sourceOf(machine, command, args[1] ?? '') ?? '', args));
+  if (command.runsScripts === true) {
+    const source = sourceOf(machine, command, args[1] ?? '') ?? '';
+    if (CODE_OF_VERSION_13.test(source)) return Math.max(format, FORMAT_OF.distinctTimes);
+    return format >= VERSION_OF_ALL_COMMANDS ? format : Math.max(format, versionOfScript(source, args));
+  }
   const call = { command, args };
   if (tooNew(call, format) === null) return format;
   if (tooNew(call, FORMAT_OF.shards) === null) return Math.max(format, FORMAT_OF.newerCommands);

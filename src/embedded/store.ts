@@ -31,7 +31,7 @@ import type { Batch } from './atomic/batch.ts';
 import type { Transaction } from './atomic/transaction.ts';
 import { temporaryBytesMax } from './capacity.ts';
 import { ChangeNotifier } from './change-notifier.ts';
-import { clockOf } from './clock.ts';
+import { clockOf, localClockOf } from './clock.ts';
 import { Core } from './core.ts';
 import { StoreError } from '../files/errors.ts';
 import { evictionOrder } from './eviction.ts';
@@ -191,6 +191,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     const recent = new RecentEntries(order !== null);
     const notifier = new ChangeNotifier(this, machine, order, recent);
     const now = clockOf(machine);
+    machine.localClock = localClockOf(now);
     const counts = { sets: 0, deletes: 0, expired: 0, evicted: 0 };
     this.#parts = {
       settings,

@@ -8,7 +8,7 @@
  */
 import { type Call, type DataCommand, keysOf, needsMemory } from '../store/command.ts';
 import { takeScriptUses } from '../store/commands/scripts.ts';
-import { FORMAT_OF_ALL } from '../store/entry-format.ts';
+import { FORMAT_OF, FORMAT_OF_ALL } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
 import { noReply } from '../store/reply.ts';
 import { callOf, dataCommands } from '../store/table.ts';
@@ -272,6 +272,7 @@ export class Writer {
     if (!this.#dryRunPassed) this.#makeRoomToRun(command, args);
     const version = versionFor(machine, command, args);
     if (version > machine.format) this.#nextEntry(machine.time, version);
+    if (command.runsScripts === true && machine.format >= FORMAT_OF.distinctTimes) this.#advanceScriptClock();
     if (!this.#executeWithinBudget(command, args, reply)) return;
     // The write has completed, so no step limit may stop its replay.
     journal?.batch.liftStepLimit();
@@ -280,6 +281,13 @@ export class Writer {
     if (this.#parts.loading.size > 0) this.#invalidateLoads(command, args);
     if (machine.bytes > settings.maxBytes && !notifier.held) trimBytes(this.#parts, keysOf(command, args));
     notifier.wrote();
+  }
+
+  #advanceScriptClock(): void {
+    const { machine, journal } = this.#parts;
+    const microseconds = machine.microseconds();
+    machine.advanceClock(microseconds);
+    journal?.batch.addClock(microseconds);
   }
 
   /** Returns false if the command was stopped. It has then changed nothing, so it is not logged. */

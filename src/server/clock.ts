@@ -1,4 +1,5 @@
 /** The clock of a node, in one place so that tests can replace it. */
+import { withFraction } from '../store/base/microsecond-clock.ts';
 import { afterRead } from '../transport/callback-end.ts';
 import { type CpuUsage, cpuUsage } from './cpu-usage.ts';
 
@@ -10,6 +11,8 @@ export interface Clock {
   cpuUsage?(): CpuUsage | null;
   /** Wall-clock time in milliseconds since 1970; may jump. Keys expire by this time. */
   wall(): number;
+  /** Like {@link wall}, with the fraction of a millisecond. */
+  preciseWall?(): number;
   /**
    * Calls back once, in `ms` milliseconds. Returns a function that cancels it. Does not keep the process
    * alive.
@@ -40,6 +43,7 @@ export const systemClock: Clock = {
   waited: () => performance.nodeTiming.idleTime,
   cpuUsage,
   wall: () => Date.now(),
+  preciseWall: withFraction(() => Date.now(), performance),
   after: (ms, callback) => {
     const timer = setTimeout(callback, ms).unref();
     return () => clearTimeout(timer);

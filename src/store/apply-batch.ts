@@ -69,6 +69,7 @@ interface EntryTarget {
   beginEntry(index: number, time: number, format: number): void;
   endEntry(): void;
   liftStepLimit(): void;
+  advanceClock(microseconds: number): void;
   execute(command: DataCommand, args: Call['args'], reply: ReplyWriter, database: number): void;
   executeOrWait(command: DataCommand, args: Call['args'], reply: ReplyWriter, database: number): Wait | null;
   executeTransaction(
@@ -137,6 +138,7 @@ export function applyOperations(
     else if (run.kind === 'databases') store.databases.count = run.count;
     else if (run.kind === 'ticket') ticket = run.ticket;
     else if (run.kind === 'receivers') store.receivers = run.counts;
+    else if (run.kind === 'clock') store.advanceClock(run.microseconds);
     else if (run.kind === 'skip') continue;
     else {
       const verdict = filter === undefined || filter(at);

@@ -191,6 +191,8 @@ export interface DataCommand extends CommandSpec {
   readonly scriptBy?: 'body' | 'sha' | 'function';
   /** Runs code written by a client. */
   readonly runsScripts?: true;
+  /** Replies with the time. */
+  readonly readsTime?: true;
   /** Missing if the command's time depends only on the size of its arguments. */
   readonly estimate?: Estimate | undefined;
   /** A script's price for a call in log formats up to 8, besides a constant: see `scripts/costs.ts`. */

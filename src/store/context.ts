@@ -5,8 +5,10 @@ import type { Keyspace } from './keyspace/keyspace.ts';
 import type { DenialReason, EventClass } from './keyspace/listener.ts';
 import { type DataLimits, type MemoryState, memoryStateOf, NO_DATA_LIMITS } from './replicated/memory.ts';
 import type { MetaTable } from './replicated/meta.ts';
+import { namesOverwrites, NOTIFY_SETTING } from './replicated/settings.ts';
 import { ScriptBudget } from './script-budget.ts';
 import { CountedSketches } from './types/hyperloglog.ts';
+import { MICROSECONDS_PER_MS } from './base/microsecond-clock.ts';
 import { Random } from './base/random.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { ReplyBuffer, TOKEN } from './recording.ts';
@@ -46,6 +48,9 @@ export interface Receivers {
 }
 
 export type ChannelReceivers = ReadonlyMap<string, Receivers>;
+
+/** Returns this process's time in microseconds since 1970, later than `after`: see `MicrosecondClock`. */
+export type LocalClock = (after: number) => number;
 
 /** Data and effects that a handler may use, besides its arguments and its reply. */
 export interface Context extends StateView {
@@ -93,6 +98,8 @@ export interface Context extends StateView {
    * position in the entry.
    */
   random(): number;
+  /** Returns what TIME replies, in microseconds since 1970. A script gets one value for all its calls. */
+  microseconds(): number;
   /** Sets an entry of a replicated table, or removes it with `null`, and notifies the listener. */
   setMeta(table: MetaTable, key: string, value: string | null): void;
   /** Reports a keyspace event by Redis's name: `notify('l', 'lpush', key)`. */
@@ -125,6 +132,8 @@ export class StoreContext extends StateView implements Context {
   isLocalRead = false;
   dataLimits: DataLimits = NO_DATA_LIMITS;
   receivers: ChannelReceivers | null = null;
+  /** Set for a read that has no place in an entry. */
+  localClock: LocalClock | null = null;
   /** Whether the running command may block its client, and what the client then waits for. */
   mayWait = false;
   waits: Wait | null = null;
@@ -152,11 +161,14 @@ export class StoreContext extends StateView implements Context {
       table === 'users' &&
       this.format >= FORMAT_OF.userCreationVersions &&
       (value === null || this.meta.get(table, key) === undefined);
+    const changesEvents =
+      table === 'settings' && key === NOTIFY_SETTING && this.format >= FORMAT_OF.immediateEventClasses;
     if (value === null) this.meta.delete(table, key);
     else this.meta.set(table, key, value);
     undo.whenApplied(() => {
       shard.metaChanged(table, key, value === null);
       if (changesUserList) shard.userListChanged(key, value !== null);
+      if (changesEvents) this.databases.reportsOverwrites = namesOverwrites(value ?? '');
       listener?.metaChanged(table, key);
     });
   }
@@ -192,6 +204,14 @@ export class StoreContext extends StateView implements Context {
 
   random(): number {
     return this.#random.next();
+  }
+
+  microseconds(): number {
+    const { scriptClock } = this.replicated;
+    if (this.localClock !== null) return this.localClock(scriptClock.last);
+    const earliest = this.now * MICROSECONDS_PER_MS;
+    if (this.format < FORMAT_OF.distinctTimes) return earliest;
+    return this.#writes ? inputOf(this, scriptClock.advance(earliest)) : Math.max(scriptClock.last, earliest);
   }
 }
 

@@ -141,10 +141,12 @@ export const FORMAT_OF = {
   /** The setting `read-lease`, which a leader copies into Raft's configuration. */
   readLease: 12,
 
-  /** Each request gets its own result of TIME, in microseconds. */
+  /** Each script gets its own TIME in microseconds, and its own sequence of `math.random`. */
   distinctTimes: 13,
   /** Lua converts numbers to integers as on x86-64, and scripts, ZSCAN and GEOPOS get the digits of Redis. */
   redisNumbers: 13,
+  /** A change of `notify-keyspace-events` applies to the next request of the same entry. */
+  immediateEventClasses: 13,
 } as const;
 
 /** Newest format that this release reads. */

@@ -6,6 +6,7 @@ import type { StateKind } from './replicated/kind.ts';
 import { Leases } from './replicated/leases.ts';
 import { Meta } from './replicated/meta.ts';
 import { recentRemovals } from './replicated/recent-removals.ts';
+import { ScriptClock } from './replicated/script-clock.ts';
 import { Shard } from './shard/shard.ts';
 import type { Transfer } from './shard/transfer.ts';
 import type { TransactionTable } from './transactions/table.ts';
@@ -26,6 +27,7 @@ const KINDS = {
   transfer: ({ shard }: Host): Transfer => shard.transfer,
   evalScripts: (): EvalScripts => new EvalScripts(),
   recentRemovals: ({ databases }: Host): StateKind => recentRemovals(databases.removalHistory),
+  scriptClock: (): ScriptClock => new ScriptClock(),
 };
 
 type KindName = keyof typeof KINDS;

@@ -10,7 +10,8 @@
  * ```
  *
  * A write sees only the keyspace, its arguments, the entry's time and random numbers, which are seeded by the
- * entry's index and the write's position in the entry. Reads may run anywhere between writes: they change
+ * entry's index and the write's position in the entry. A script has a time of its own: see `script-clock.ts`.
+ * Reads may run anywhere between writes: they change
  * nothing, do not even remove an expired key, and have a random generator of their own.
  *
  * Requests run within a memory budget and a step limit, and are rolled back at either: see `budget.ts`.
@@ -38,13 +39,20 @@ import { ANY_VERSION, type Call, type DataCommand, type Watch, runCommand } from
 import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from './commands/conditions.ts';
 import { rejectedCommand } from './commands/pure.ts';
 import { changesData, isImportBatch, readOnlyError } from './commands/transfer.ts';
-import { type ChannelReceivers, IMPORT_TIME, type StoreContext, type Wait } from './context.ts';
+import {
+  type ChannelReceivers,
+  IMPORT_TIME,
+  type LocalClock,
+  type StoreContext,
+  type Wait,
+} from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { OUT_OF_MEMORY } from './errors.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { raiseSessionHorizon } from './slots/state.ts';
 import { invariant } from './base/invariant.ts';
+import { MICROSECONDS_PER_MS } from './base/microsecond-clock.ts';
 import { type WaitingCall, WaitingCalls } from './waiting-calls.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, timeOfKey } from './replicated/exactly-once.ts';
 import { NO_DATA_LIMITS } from './replicated/memory.ts';
@@ -83,6 +91,10 @@ export class StateMachine extends StoreState {
   ticketHolder: TicketHolder | null = null;
   /** Set by the client port, for the write batcher. Applying an entry never calls it. */
   receiverCounter: ReceiverCounter | null = null;
+  /** Set by the process that hosts the store. Applying an entry never calls it. */
+  localClock: LocalClock | null = null;
+  /** Whether the running read is no part of the open entry. */
+  #isBesideEntry = false;
   /** Number of commands of the entry that were run. */
   #ordinal = 0;
   /**
@@ -167,6 +179,17 @@ export class StateMachine extends StoreState {
     this.writes.receivers = counts;
   }
 
+  /** Advances TIME for the next request of the open entry, to at least `microseconds`. */
+  advanceClock(microseconds: number): void {
+    this.replicated.scriptClock.advance(Math.max(microseconds, this.logTime * MICROSECONDS_PER_MS));
+  }
+
+  /** Reads the {@link localClock}. The result is later than the TIME of all applied scripts. */
+  microseconds(): number {
+    const { last } = this.replicated.scriptClock;
+    return this.localClock?.(last) ?? Math.max(last, this.logTime * MICROSECONDS_PER_MS);
+  }
+
   /**
    * Exempts writes from the step limit, until the next {@link allowance} or entry. For separate requests that
    * must all be applied, and have kept the limit in a dry run.
@@ -182,6 +205,8 @@ export class StateMachine extends StoreState {
    */
   dryRun(time: number, run: (growth: () => number) => void): void {
     const { logTime } = this;
+    const { scriptClock } = this.replicated;
+    const { last } = scriptClock;
     this.beginEntry(this.lastIndex + 1, time, this.format);
     this.#isDryRun = true;
     try {
@@ -189,6 +214,7 @@ export class StateMachine extends StoreState {
     } finally {
       this.#isDryRun = false;
       this.logTime = logTime;
+      scriptClock.last = last;
       this.entry = 0;
     }
   }
@@ -266,6 +292,7 @@ export class StateMachine extends StoreState {
     const { writeNumber } = databases;
     const ordinal = this.#ordinal;
     const written = this.#written;
+    const { last } = this.replicated.scriptClock;
     const isDirect =
       !this.#isDryRun &&
       isBounded(command, args, allowance.dataBytes - databases.bytes) &&
@@ -285,6 +312,8 @@ export class StateMachine extends StoreState {
       budget.pause(databases);
     } catch (error) {
       databases.writeNumber = writeNumber;
+      // The library does not log an aborted command.
+      this.replicated.scriptClock.last = last;
       return this.#rollBack(error, reply, ordinal, written);
     }
     return this.#commit(reply);
@@ -592,11 +621,14 @@ export class StateMachine extends StoreState {
 
   get #environment(): Environment {
     const { logTime: time, entry, writes, databases } = this;
-    return { time, entry, ordinal: this.#ordinal, format: writes.format, databases: databases.count };
+    const microseconds = this.replicated.scriptClock.last || undefined;
+    const [ordinal, format] = [this.#ordinal, writes.format];
+    return { time, microseconds, entry, ordinal, format, databases: databases.count };
   }
 
-  set #environment({ time, entry, ordinal, format, databases }: Environment) {
+  set #environment({ time, microseconds = 0, entry, ordinal, format, databases }: Environment) {
     this.logTime = this.writes.now = this.databases.usage.now = time;
+    this.replicated.scriptClock.last = microseconds;
     this.entry = entry;
     this.#ordinal = ordinal;
     this.writes.format = format;
@@ -610,7 +642,8 @@ export class StateMachine extends StoreState {
     this.writes.scripts = scripts;
     const ordinal = (this.#ordinal += position);
     run();
-    this.#environment = { ...own, ordinal: own.ordinal + this.#ordinal - ordinal };
+    const microseconds = Math.max(own.microseconds ?? 0, this.replicated.scriptClock.last);
+    this.#environment = { ...own, microseconds, ordinal: own.ordinal + this.#ordinal - ordinal };
     this.writes.scripts = ownScripts;
   }
 
@@ -637,9 +670,11 @@ export class StateMachine extends StoreState {
   ): void {
     const logged = this.reads.format;
     this.reads.format = format;
+    this.#isBesideEntry = true;
     try {
       this.read(command, args, reply, now);
     } finally {
+      this.#isBesideEntry = false;
       this.reads.format = logged;
     }
   }
@@ -753,6 +788,7 @@ export class StateMachine extends StoreState {
   ): void {
     this.reads.keyspace = this.databases.at(database);
     this.reads.isLocalRead = !this.#runsOnAllNodes;
+    this.reads.localClock = this.entry === 0 || this.#isBesideEntry ? this.localClock : null;
     this.reads.scripts = this.#runsOnAllNodes ? this.writes.scripts : this.#scriptReads;
     // Reads on followers use the node's clock, which can be set back.
     const isOver = now >= this.#scriptReadsUntil || now < this.#scriptReadsUntil - SCRIPT_READS_MS;

@@ -9,6 +9,7 @@ import { FORMAT_OF } from './entry-format.ts';
 import { Digest, digestOf, type DigestScope } from './encoding/digest.ts';
 import { KeyspaceView } from './keyspace/view.ts';
 import { invariant } from './base/invariant.ts';
+import { MICROSECONDS_PER_MS } from './base/microsecond-clock.ts';
 import { isExpired, UNSETTLED } from './keyspace/keyspace.ts';
 import type { StoreListener } from './keyspace/listener.ts';
 import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
@@ -48,6 +49,8 @@ export class StoreState extends StateView {
   /** Sets the time back. Only for a state that starts a new log. */
   rewindTime(time: number): void {
     this.logTime = Math.min(this.logTime, time);
+    const { scriptClock } = this.replicated;
+    scriptClock.last = Math.min(scriptClock.last, (time + 1) * MICROSECONDS_PER_MS);
     const { state } = this.shard;
     if (state !== null) state.time = Math.min(state.time, time);
   }

@@ -15,6 +15,7 @@ export const INVARIANTS = {
   RB: 'queues are bounded',
   ID: 'a removed id never comes back, and a member keeps its directory',
   TI: 'the time of the log is not ahead of the clocks of a majority',
+  ST: 'each script gets a later TIME than the one before it',
   AV: 'the cluster serves while every majority it needs is healthy',
   LV: 'when faults stop, the cluster converges and serves',
   UN: 'a write reported as turned away never appears in a log',

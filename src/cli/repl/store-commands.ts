@@ -1,5 +1,6 @@
 /** Runs the commands of a REPL session on an embedded store. */
 import { CommandError as CommandReplyError, StoreError } from '../../files/errors.ts';
+import { localClockOf } from '../../embedded/clock.ts';
 import { replyWithOneDatabase } from '../../embedded/one-database.ts';
 import type { Store } from '../../embedded/store.ts';
 import { ValueReply } from '../../embedded/value-reply.ts';
@@ -9,6 +10,8 @@ import type { Reply } from '../../resp-client/reply.ts';
 import { replyOf } from '../library-reply.ts';
 import { utf8Of } from '../../formats/text.ts';
 
+const localClock = localClockOf(Date.now);
+const CLOCK = { microseconds: (): number => localClock(0) };
 const OK: Reply = { type: 'status', text: 'OK' };
 export const GOODBYE = 'Goodbye!';
 
@@ -64,7 +67,7 @@ export class StoreCommands {
     try {
       if (command.kind === 'pure') {
         const reply = new ValueReply(name, true);
-        command.writeReply(words, Date.now(), reply);
+        command.writeReply(words, CLOCK, reply);
         return replyOf(reply.result());
       }
       const reply = replyWithOneDatabase(command.name, words);

@@ -267,7 +267,7 @@ function pure(connection: DispatchContext, command: PureCommand, args: readonly 
       reply.bulk('pong');
       reply.bulk(args[1] ?? '');
     });
-  } else pipeline.respond((reply) => command.writeReply(args, port.engine.now(), reply));
+  } else pipeline.respond((reply) => command.writeReply(args, port.engine.store, reply));
 }
 
 function local(connection: DispatchContext, command: LocalCommand, args: readonly string[]): void {

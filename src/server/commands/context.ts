@@ -3,6 +3,7 @@
  * the types of such commands.
  */
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
+import type { TimeSource } from '../../store/commands/pure.ts';
 import type { TransactionCommand } from '../../store/commands/transaction.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { AclLog } from '../access/acl-log.ts';
@@ -266,8 +267,7 @@ export interface LocalCommand extends CommandSpec {
  */
 export interface PureCommand extends CommandSpec {
   readonly kind: 'pure';
-  /** `now`: ms since 1970. */
-  readonly writeReply: (args: readonly string[], now: number, reply: ReplyWriter) => void;
+  readonly writeReply: (args: readonly string[], clock: TimeSource, reply: ReplyWriter) => void;
   /** The command as a call of a transaction. */
   readonly call: DataCommand;
 }

@@ -56,6 +56,7 @@ async function start(storage = new FaultyStorage()): Promise<World> {
       clock: {
         ...systemClock,
         wall: () => world.wall,
+        preciseWall: () => world.wall,
         // The test decides when the free space is checked. A write that waits for space is retried
         // immediately.
         every: (ms, look) => {

@@ -153,6 +153,7 @@ function open(
         ...systemClock,
         cpuUsage: () => cpuUsage,
         wall: () => 2000,
+        preciseWall: () => 2000,
         monotonic: () => systemClock.monotonic() + passedMs,
       },
       logger: pino({ level: 'info' }, { write: said }),

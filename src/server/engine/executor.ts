@@ -50,6 +50,7 @@ export class Executor {
     store.beginEntry(batch.index, batch.time, batch.format);
     applyOperations(store, batch.upkeep, batch.format);
     this.#run(batch, batch.waits, batch.slice, (request) => {
+      if (batch.microseconds !== 0 && batch.needsClock(request)) store.advanceClock(batch.microseconds);
       if (request.kind === 'text' || request.kind === 'watch' || !isWrite(request))
         return this.#read(request, store.time);
       if (request.kind === 'command' && request.waits !== undefined)

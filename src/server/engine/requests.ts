@@ -18,6 +18,7 @@
  * `slices/write-slices.ts` and `slices/read-slices.ts`.
  */
 import type { Entry, Rejection } from '../../raft/types.ts';
+import { MicrosecondClock } from '../../store/base/microsecond-clock.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { RequestFilter } from '../../store/skipping.ts';
 import { coalesced } from '../clock.ts';
@@ -49,6 +50,8 @@ export class Requests {
 
   constructor(options: QueueOptions & AdmissionOptions) {
     this.#options = options;
+    const microseconds = new MicrosecondClock();
+    options.store.localClock = (after) => microseconds.read(this.#preciseNow(), after);
     this.#scheduleFlush = coalesced(options.clock, () => this.flush());
     const admission = (this.#admission = new Admission(options, () => this.#resume()));
     const resume = (): void => {
@@ -109,11 +112,15 @@ export class Requests {
    * gets ahead of the clocks stays ahead.
    */
   now(): number {
+    return Math.floor(this.#preciseNow());
+  }
+
+  #preciseNow(): number {
     const { proposer, clock, store } = this.#options;
     const clocks = proposer.time();
     const steady = clock.monotonic();
     if (proposer.isLeading()) return this.#time.now(clocks, steady, store.time);
-    return Math.max(Math.floor(clocks), this.#time.now(-Infinity, steady, store.time));
+    return Math.max(clocks, this.#time.now(-Infinity, steady, store.time));
   }
 
   submit(lane: Lane, request: Request): void {

@@ -6,6 +6,8 @@
 export interface HealthReport {
   /** The sender's wall-clock time, in ms since the Unix epoch. */
   readonly time: number;
+  /** The fraction of a millisecond that `time` leaves out. Missing from older releases. */
+  readonly fraction?: number | undefined;
   /** Why the node should not be the leader if another node can be, or `null` if it is healthy. */
   readonly trouble: string | null;
   /**
@@ -72,11 +74,13 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
   } catch {
     return null;
   }
-  const { time, trouble, syncMs, stallMs, apply, overdue, preference, isWatched, retainsMs, agreedCapacity } =
-    (fields ?? {}) as Record<keyof HealthReport, unknown>;
+  const report = (fields ?? {}) as Record<keyof HealthReport, unknown>;
+  const { time, fraction, trouble, syncMs, stallMs, apply, overdue } = report;
+  const { preference, isWatched, retainsMs, agreedCapacity } = report;
   if (typeof time !== 'number' || !Number.isSafeInteger(time) || time < 0) return null;
   return {
     time,
+    ...(typeof fraction === 'number' && fraction > 0 && fraction < 1 && { fraction }),
     trouble: typeof trouble === 'string' ? trouble : null,
     syncMs: typeof syncMs === 'number' && syncMs >= 0 ? syncMs : null,
     ...(typeof stallMs === 'number' && { stallMs }),

@@ -24,7 +24,7 @@ beforeEach(() => {
   disconnected = [];
   memberHealth = new MemberHealth({
     self: n1,
-    clock: { ...systemClock, wall: () => wall, monotonic: () => steady },
+    clock: { ...systemClock, preciseWall: () => wall, monotonic: () => steady },
     configuration: () => configuration,
     isConnected: (member) => !disconnected.includes(member),
     isDiskLow: () => diskLow,

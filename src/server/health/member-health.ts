@@ -82,16 +82,22 @@ export class MemberHealth {
   onReport(from: NodeId, bytes: Uint8Array): void {
     const report = decodeHealthReport(bytes);
     if (report === null || this.#wasRemoved(from)) return;
-    const { time } = report;
+    const { time, fraction = 0 } = report;
     const last = this.#reports.get(from);
     // If the member's clock was set back, its earlier samples are no longer valid.
     const known = last !== undefined && time >= last.time ? last.ahead : [];
-    const ahead = [...known, time - this.#options.clock.monotonic()].slice(-SAMPLES);
+    const ahead = [...known, time + fraction - this.#options.clock.monotonic()].slice(-SAMPLES);
     this.#reports.set(from, { ...report, ahead });
     // Before its first report, the member's clock counted as the earliest. The resulting change is not a
     // jump.
     if (last === undefined) this.#majorityOffset = null;
     this.update();
+  }
+
+  /** With whole milliseconds, TIME at one member could be behind an earlier reply of another. */
+  get #wall(): number {
+    const { clock } = this.#options;
+    return clock.preciseWall?.() ?? clock.wall();
   }
 
   #wasRemoved(id: NodeId): boolean {
@@ -118,7 +124,7 @@ export class MemberHealth {
     const usesOwnClock = this.#reports.size === 0 && this.#majorityOffset === null;
     if (usesOwnClock || current.voters.length === 0) return;
     const steady = clock.monotonic();
-    const known = new Map<NodeId, number>([[self, clock.wall() - steady]]);
+    const known = new Map<NodeId, number>([[self, this.#wall - steady]]);
     for (const [id, { ahead }] of this.#reports) known.set(id, Math.max(...ahead));
     // Unknown clocks count as the earliest known one, because a cluster time that lags is harmless.
     const earliest = Math.min(...known.values());
@@ -135,13 +141,13 @@ export class MemberHealth {
    */
   time(): number {
     const { clock } = this.#options;
-    return this.#majorityOffset === null ? clock.wall() : clock.monotonic() + this.#clusterOffset;
+    return this.#majorityOffset === null ? this.#wall : clock.monotonic() + this.#clusterOffset;
   }
 
   /** How far this node's clock is ahead of the majority's, in ms. */
   get clockOffsetMs(): number {
     const { clock } = this.#options;
-    return this.#majorityOffset === null ? 0 : clock.wall() - clock.monotonic() - this.#majorityOffset;
+    return this.#majorityOffset === null ? 0 : this.#wall - clock.monotonic() - this.#majorityOffset;
   }
 
   /** The fsync latency here and on the connected voters, in ms, if this disk is slow; otherwise `null`. */
@@ -170,9 +176,11 @@ export class MemberHealth {
   }
 
   /** Returns this node's encoded health report. */
-  encodedReport(parts: Omit<HealthReport, 'time' | 'trouble' | 'syncMs'>): Uint8Array {
+  encodedReport(parts: Omit<HealthReport, 'time' | 'fraction' | 'trouble' | 'syncMs'>): Uint8Array {
+    const wall = this.#wall;
     const report: HealthReport = {
-      time: this.#options.clock.wall(),
+      time: Math.floor(wall),
+      fraction: wall % 1 || undefined,
       trouble: this.unhealthyReason,
       syncMs: this.#syncMs,
       ...parts,

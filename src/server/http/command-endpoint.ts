@@ -65,7 +65,7 @@ async function run(caller: Caller, command: Command, args: readonly string[]): P
     show(caller, command, args);
     engine.activity.counts(command);
     const json = replyFor(caller);
-    command.writeReply(args, engine.now(), json);
+    command.writeReply(args, engine.store, json);
     return resultOf(json);
   }
   const call = callOf(command, args, users);

@@ -115,3 +115,8 @@ export function runsScript({ command, args }: Call): boolean {
 export function runsWritingScript(call: Call): boolean {
   return call.command.write && runsScript(call);
 }
+
+/** Whether the call may need a value of its own from the `ScriptClock`. */
+export function mayReadTime(call: Call): boolean {
+  return call.command.readsTime === true || runsScript(call);
+}

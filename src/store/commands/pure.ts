@@ -1,9 +1,10 @@
 /**
  * Commands that need neither keys nor node state: their replies depend only on their arguments and the time.
  * A node replies to them immediately; see `src/server/commands/pure.ts`. In a script they run as part of the
- * log entry, so TIME returns the entry's timestamp.
+ * log entry.
  */
 import type { Call, CommandSpec, DataCommand } from '../command.ts';
+import type { Context } from '../context.ts';
 import { rejectionOf, wrongArity } from '../errors.ts';
 import { parseDatabase, selectedCommand } from './databases.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -12,12 +13,19 @@ import { complete, internalCommand, type Row } from './rows.ts';
 import { followsRedis8, FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { REDIS_VERSION, REDIS_VERSION_BEFORE_FORMAT_8 } from '../base/redis-version.ts';
 
-/**
- * `now` is Unix time in milliseconds. `format` is the format of the log entry, if the command runs in one.
- */
-export interface PureSpec extends CommandSpec, Pick<DataCommand, 'inScript'> {
-  readonly writeReply: (args: readonly string[], now: number, reply: ReplyWriter, format?: number) => void;
+export type TimeSource = Pick<Context, 'microseconds'>;
+
+/** `format` is the format of the log entry, if the command runs in one. */
+export interface PureSpec extends CommandSpec, Pick<DataCommand, 'inScript' | 'readsTime'> {
+  readonly writeReply: (
+    args: readonly string[],
+    clock: TimeSource,
+    reply: ReplyWriter,
+    format?: number,
+  ) => void;
 }
+
+const MICROSECONDS_PER_SECOND = 1_000_000;
 
 const shared = { complexity: 'O(1)' };
 
@@ -31,7 +39,7 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     summary: 'Returns PONG, or the given message',
     since: '1.0.0',
     group: 'connection',
-    writeReply(args, _now, reply) {
+    writeReply(args, _clock, reply) {
       if (args.length === 1) reply.simple('PONG');
       else if (args.length === 2) reply.bulk(args[1] ?? '');
       else reply.error(wrongArity('ping'));
@@ -46,7 +54,7 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     summary: 'Returns the given message',
     since: '1.0.0',
     group: 'connection',
-    writeReply: (args, _now, reply) => reply.bulk(args[1] ?? ''),
+    writeReply: (args, _clock, reply) => reply.bulk(args[1] ?? ''),
   },
   {
     ...shared,
@@ -56,10 +64,13 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     summary: 'Returns the time as seconds since 1970 and microseconds',
     since: '2.6.0',
     group: 'server',
-    writeReply(_args, now, reply) {
+    readsTime: true,
+    writeReply(_args, clock, reply) {
+      const time = clock.microseconds();
+      const fraction = time % MICROSECONDS_PER_SECOND;
       reply.array(2);
-      reply.bulk(String(Math.floor(now / 1000)));
-      reply.bulk(String(Math.floor(now % 1000) * 1000));
+      reply.bulk(String((time - fraction) / MICROSECONDS_PER_SECOND));
+      reply.bulk(String(fraction));
     },
   },
   {
@@ -79,7 +90,7 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     since: '1.0.0',
     group: 'connection',
     // For callers that have only one database. Connections implement SELECT themselves.
-    writeReply(args, _now, reply) {
+    writeReply(args, _clock, reply) {
       const error = rejectionOf(() => parseDatabase(args[1], 1));
       if (error === null) reply.ok();
       else reply.error(error);
@@ -95,7 +106,7 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     differs: 'Draws no picture.',
     since: '5.0.0',
     group: 'server',
-    writeReply: (_args, _now, reply, format = FORMAT_MAX) =>
+    writeReply: (_args, _clock, reply, format = FORMAT_MAX) =>
       reply.verbatim(
         'txt',
         `Redis ver. ${followsRedis8({ format }) ? REDIS_VERSION : REDIS_VERSION_BEFORE_FORMAT_8}\n`,
@@ -113,7 +124,7 @@ export const pureCalls: ReadonlyMap<string, DataCommand> = new Map(
       ...spec,
       kind: 'data',
       write: false,
-      run: ({ now, format }, args, reply) => writeReply(args, now, reply, format),
+      run: (context, args, reply) => writeReply(args, context, reply, context.format),
     },
   ]),
 );

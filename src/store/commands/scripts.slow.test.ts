@@ -110,7 +110,7 @@ describe('scripts', () => {
       redis.call('expire', 'time', 100)`;
     evaluate(harness, script);
     evaluate(harness, script);
-    expect(harness.run('GET', 'time')).toBe('1234567890.123000');
+    expect(harness.run('GET', 'time')).toBe('1234567890.123001');
     const drawn = harness.run('LRANGE', 'list', '0', '-1') as Reply[];
     const half = drawn.length / 2;
     for (const [at, what] of ['a number', 'a number up to 1000'].entries())

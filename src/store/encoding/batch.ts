@@ -21,6 +21,7 @@
  * unlimited  (kind 11)                            the requests after it have passed a dry run: no step limit
  * ticket     (kind 12) := string                  the next operation serves this blocked client of a follower
  * receivers  (kind 13) := count  { channel  plain  sharded }*     what PUBLISH and SPUBLISH reply to the scripts after it
+ * clock      (kind 14) := microseconds            advances TIME for the next request, see `script-clock.ts`
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -42,7 +43,7 @@
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
  * | 11 | kind 12; `full` and `exhausted`; flag 4 of kind 4 |
  * | 12 | kind 13; watches of missing keys are exact; scripts get more memory |
- * | 13 | see `FORMAT_OF` |
+ * | 13 | kind 14; each script has its own time |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -81,6 +82,7 @@ const KIND = {
   unlimited: 11,
   ticket: 12,
   receivers: 13,
+  clock: 14,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40, needsTtl: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -120,6 +122,7 @@ export type Operation =
   | { readonly kind: 'unlimited' }
   | { readonly kind: 'ticket'; readonly ticket: string }
   | { readonly kind: 'receivers'; readonly counts: ChannelReceivers }
+  | { readonly kind: 'clock'; readonly microseconds: number }
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -258,6 +261,11 @@ export class BatchEncoder {
       this.#writer.varint(plain);
       this.#writer.varint(sharded);
     }
+  }
+
+  addClock(microseconds: number): void {
+    invariant(this.format >= FORMAT_OF.distinctTimes, 'the format of this entry is too old for a clock');
+    this.#addNumber(KIND.clock, microseconds);
   }
 
   /** Adds keys that have expired on the leader. Each node removes those that have expired there, too. */
@@ -438,6 +446,9 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     case KIND.receivers:
       if (head !== KIND.receivers || format < FORMAT_OF.scriptReceivers) break;
       return { kind: 'receivers', counts: readReceivers(reader) };
+    case KIND.clock:
+      if (head !== KIND.clock || format < FORMAT_OF.distinctTimes) break;
+      return { kind: 'clock', microseconds: reader.varint('a time') };
     case KIND.skip:
       if (head !== KIND.skip || format < FORMAT_OF.skips) break;
       return { kind: 'skip', ...readSkip(reader) };

@@ -13,12 +13,12 @@ export class LogTime {
   #at = 0;
 
   /**
-   * Returns the time in whole ms since 1970. Never runs back, and is never before `logged`, the time of the
-   * last entry. `clock`: the wall clock. `steady`: the monotonic clock in ms.
+   * Returns the time in ms since 1970, with a fraction. Never runs back, and is never before `logged`, the
+   * time of the last entry. `clock`: the wall clock. `steady`: the monotonic clock in ms.
    */
   now(clock: number, steady: number, logged: number): number {
     this.#time = Math.max(clock, this.#time + SLOWED * (steady - this.#at), logged);
     this.#at = steady;
-    return Math.floor(this.#time);
+    return this.#time;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Runs the commands that a script calls. They run within the script's log entry, with that entry's time and
- * random seed, and have no access to the client's connection.
+ * Runs the commands that a script calls. They run within the script's log entry, and have no access to the
+ * client's connection.
  */
 import { type Permissions, sortDenialText, describeDenial } from '../acl/permissions.ts';
 import { hasArity } from '../arity.ts';
@@ -14,6 +14,7 @@ import {
 } from '../command.ts';
 import { type Context, inputOf, type Wait } from '../context.ts';
 import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
+import { fnv1a } from '../base/fnv.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
 import {
   FORMAT_8_STEP_LIMIT_DEFAULT,
@@ -119,10 +120,12 @@ class CallContext extends StateView implements Context {
   extraSteps = 0;
   user: string | null;
   readonly #outer: Context;
+  readonly #microseconds: number;
 
   constructor(outer: Context) {
     super(outer.replicated);
     this.#outer = outer;
+    this.#microseconds = outer.microseconds();
     this.database = outer.keyspace.database;
     this.now = outer.now;
     this.format = outer.format;
@@ -141,6 +144,10 @@ class CallContext extends StateView implements Context {
 
   random(): number {
     return this.#outer.random();
+  }
+
+  microseconds(): number {
+    return this.#microseconds;
   }
 
   setMeta(table: MetaTable, key: string, value: string | null): void {
@@ -232,7 +239,10 @@ export class ScriptCalls implements ScriptHost {
     const { user, meta } = context;
     this.#permissions =
       user === null ? null : finder.permissionsOf(user, inputOf(context, meta.get('users', user) ?? null));
-    this.random.seed(Math.floor(context.random() * RANGE_32));
+    const seed = Math.floor(context.random() * RANGE_32);
+    if (context.format < FORMAT_OF.distinctTimes) this.random.seed(seed);
+    // The time is unique among the writes of a shard. Reads on different nodes can have the same.
+    else this.random.seedUniquely(this.#context.microseconds(), readOnly ? seed : fnv1a(context.shard.name));
   }
 
   /** Whether a command has written. */

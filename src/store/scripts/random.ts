@@ -3,12 +3,16 @@
  * `math.randomseed` yields the same numbers as in Redis. Multiplication is split into two halves, because a
  * double cannot hold the product of two 48-bit numbers.
  */
+import { finish, mix } from '../base/word-hash.ts';
+
 const MULTIPLIER_HIGH = 0x5_deec;
 const MULTIPLIER_LOW = 0xe66d;
 const INCREMENT = 0xb;
 const SEED_LOW = 0x330e;
 const RANGE_16 = 0x1_0000;
+const RANGE_24 = 0x100_0000;
 const RANGE_32 = 0x1_0000_0000;
+const FEISTEL_ROUNDS = 4;
 /** The largest result of `lrand48`. */
 const MAX = 0x7fff_ffff;
 
@@ -21,6 +25,24 @@ export class RedisRandom {
   seed(seed: number): void {
     this.#high = seed >>> 0;
     this.#low = SEED_LOW;
+  }
+
+  /**
+   * Sets all 48 bits of the state to a permutation of `number`, which `key` selects. With one key, no two
+   * numbers that are less than 2^48 apart give the same sequence. Seeds of 32 bits would repeat an id that a
+   * script builds from random digits after about 80,000 calls.
+   */
+  seedUniquely(number: number, key: number): void {
+    // A Feistel network is a permutation, whichever function mixes the halves.
+    let left = Math.floor(number / RANGE_24) % RANGE_24;
+    let right = number % RANGE_24;
+    for (let round = 0; round < FEISTEL_ROUNDS; round++) {
+      const mixed = left ^ (finish(mix(key + round, right)) >>> 8);
+      left = right;
+      right = mixed;
+    }
+    this.#high = left * 0x100 + (right >>> 16);
+    this.#low = right % RANGE_16;
   }
 
   /** The next number in [0, 1). */

@@ -30,6 +30,8 @@ export interface PreparedWrite {
 export interface Environment {
   /** The log time of the first prepare with this id, in ms since 1970. */
   readonly time: number;
+  /** The last value of the `ScriptClock`, if it has one. */
+  readonly microseconds?: number | undefined;
   /** The seed of the first write: the index of an entry, and a position in it. */
   readonly entry: number;
   readonly ordinal: number;

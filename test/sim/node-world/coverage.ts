@@ -56,6 +56,7 @@ export const NODE_SCENARIOS = [
   'writes of unknown outcome',
   'writes turned away',
   'reads completed',
+  'times of scripts checked',
   'redirects followed',
   'idempotent writes retried',
   'attempts delivered late',

@@ -54,6 +54,7 @@ export async function runNodes({
     ...leases,
     sharesModules,
     delaysBatches,
+    timeReaders: 2,
     ...(hasRetries && { retrying }),
   });
   let failure: Failure | null = null;

@@ -54,6 +54,7 @@ import { Oracle } from './oracle.ts';
 import { differenceOf } from './portrait.ts';
 import { Queues } from './queues.ts';
 import { RetryingClient } from './retrying-client.ts';
+import { ScriptTimes, TimeClient } from './time-client.ts';
 import { WaitingClient } from './waiting-client.ts';
 import { newConfiguration, numberedMembers } from '../../../src/raft/testing/configurations.ts';
 import { countLeasedRead, type LeaseMode } from '../read-leases.ts';
@@ -83,6 +84,8 @@ export interface NodeWorldOptions {
   readonly generating: number;
   /** Number of clients that send scripts, including hostile ones. */
   readonly scripting: number;
+  /** Number of clients whose scripts read TIME. */
+  readonly timeReaders?: number;
   readonly waiting: number;
   readonly waitingKeys: number;
   /**
@@ -227,8 +230,12 @@ export class NodeWorld {
     const retrying = Array.from({ length: options.retrying?.clients ?? 0 }, (_, at) => {
       return new RetryingClient(this, `r${at + 1}`, { thinkMs, timeoutMs });
     });
+    const times = new ScriptTimes();
+    const timeReaders = Array.from({ length: options.timeReaders ?? 0 }, (_, at) => {
+      return new TimeClient(this, `m${at + 1}`, { thinkMs, timeoutMs }, times);
+    });
     this.operator = new Operator(this);
-    this.#callers = [...this.waiters, ...generating, ...retrying, this.operator];
+    this.#callers = [...this.waiters, ...generating, ...retrying, ...timeReaders, this.operator];
     for (const machine of this.machines) machine.start();
   }
 

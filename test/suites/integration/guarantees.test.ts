@@ -43,6 +43,38 @@ describe('three nodes', () => {
     return Number(/total_commands_processed:(\d+)/.exec(await call(node, 'INFO', 'stats'))![1]);
   }
 
+  test('every script and TIME gets its own microsecond, in the order of the requests', async () => {
+    const script = "return redis.call('TIME')";
+    const microseconds = (reply: unknown): number => {
+      const [seconds, fraction] = reply as string[];
+      return Number(seconds) * 1e6 + Number(fraction);
+    };
+    const expectIncreasing = (times: number[]): void =>
+      expect(times).toEqual([...new Set(times)].sort((a, b) => a - b));
+    const client = ioredisOf(leader);
+    const pipelined = Array.from({ length: 300 }, (_, at) =>
+      client.call(at % 3 ? 'EVAL' : 'EVAL_RO', script, 0),
+    );
+    expectIncreasing((await Promise.all(pipelined)).map(microseconds));
+    const transaction = await client.multi().time().eval(script, 0).eval(script, 0).exec();
+    expectIncreasing(transaction!.map(([, reply]) => microseconds(reply)));
+
+    const routes = [
+      () => client.time(),
+      () => client.call('EVAL_RO', script, 0),
+      () => client.eval(script, 0),
+      async () => ((await postCommand(follower, ['EVAL', script, '0'])).body as { result: unknown }).result,
+    ];
+    const times: number[] = [];
+    for (let round = 0; round < 10; round++)
+      for (const route of routes) times.push(microseconds(await route()));
+    expectIncreasing(times);
+    for (const route of routes.keys()) {
+      const fractions = times.filter((_, at) => at % routes.length === route).map((time) => time % 1000);
+      expect(new Set(fractions).size).toBeGreaterThan(5);
+    }
+  });
+
   test('HTTP: every node runs commands with text and binary arguments, and returns results and errors', async () => {
     for (const node of [leader, follower]) {
       expect(await postCommand(node, ['SET', 'http', 'ä€'])).toMatchObject({

@@ -1,9 +1,10 @@
 /** Groups of requests that share an outcome: one log entry, or one ReadIndex round. */
 import type { Rejection } from '../../../raft/types.ts';
 import type { CommandSpec } from '../../../store/command.ts';
+import { mayReadTime } from '../../../store/commands/on-behalf.ts';
 import { changesShard } from '../../../store/commands/shards.ts';
 import { userCommands } from '../../../store/commands/users.ts';
-import { FORMAT_OF_ALL } from '../../../store/entry-format.ts';
+import { FORMAT_OF, FORMAT_OF_ALL } from '../../../store/entry-format.ts';
 import type { EntryWaits } from '../blocking/entry-waits.ts';
 import type { Outcome } from '../outcome.ts';
 import { type Request, sizeOf } from '../request.ts';
@@ -71,6 +72,8 @@ export class WriteBatch extends Batch {
   /** The timestamp of the entry, and the format whose rules it runs by. */
   time = 0;
   format: number = FORMAT_OF_ALL;
+  /** The reading of the clock for the requests that need one; 0 if none does. */
+  microseconds = 0;
   readonly upkeep: Upkeep[] = [];
   /** The state of the ReadIndex round that replaces the entry: see `../blocking/idle-batches.ts`. */
   round: 'none' | 'begun' | 'confirmed' = 'none';
@@ -94,6 +97,13 @@ export class WriteBatch extends Batch {
   /** Whether the batch accepts no more requests. */
   get isSealed(): boolean {
     return this.changesUsersOrSlots || this.endsSlice;
+  }
+
+  /** Whether the entry advances the clock before the request: see `store/replicated/script-clock.ts`. */
+  needsClock(request: Request): boolean {
+    if (this.format < FORMAT_OF.distinctTimes || this.skips(request)) return false;
+    if (request.kind === 'command') return mayReadTime(request);
+    return request.kind === 'transaction' && request.calls.some(mayReadTime);
   }
 }
 

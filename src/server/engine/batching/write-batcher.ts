@@ -333,6 +333,7 @@ export class WriteBatcher {
     allocating(2 * batch.bytes);
     for (const operation of upkeep) encodeUpkeep(encoder, operation);
     for (const request of requests) {
+      if (batch.needsClock(request)) encoder.addClock((batch.microseconds ||= store.microseconds()));
       if (!isWrite(request) || batch.skips(request)) continue;
       encoder.select(request.database ?? 0);
       if (request.kind === 'transaction')
