@@ -28,9 +28,10 @@ EXPOSE 6380 7380
 # Liveness, because Docker Swarm replaces a container that is unhealthy. /readyz: whether it serves clients.
 ENV HEALTH_PATH=/livez
 # Each check starts Node, which can take seconds while many containers start.
+# During a slow request, the node touches its address file instead of responding.
 # Does not use fetch, which rejects some ports. A port with TLS responds to plain text with 400.
 HEALTHCHECK --interval=5s --timeout=10s --start-period=120s --retries=3 \
-  CMD ["node", "-e", "const { env, exit } = process; let node = {}; try { node = JSON.parse(require('fs').readFileSync(env.KVORUM_ADDRESS_FILE)).http } catch {} const ask = (way) => require(way).get({ host: env.KVORUM_HOST || node.host || '127.0.0.1', port: +env.KVORUM_HTTP_PORT || node.port || 7380, path: env.HEALTH_PATH, rejectUnauthorized: false }, (r) => r.statusCode === 400 && way === 'http' ? ask('https') : exit(r.statusCode === 200 ? 0 : 1)).on('error', () => exit(1)); ask('http')"]
+  CMD ["node", "-e", "const { env, exit } = process; const fs = require('fs'); let node = {}; try { node = JSON.parse(fs.readFileSync(env.KVORUM_ADDRESS_FILE)).http; if (env.HEALTH_PATH === '/livez') fs.watchFile(env.KVORUM_ADDRESS_FILE, { interval: 200 }, () => exit(0)) } catch {} const ask = (way) => require(way).get({ host: env.KVORUM_HOST || node.host || '127.0.0.1', port: +env.KVORUM_HTTP_PORT || node.port || 7380, path: env.HEALTH_PATH, rejectUnauthorized: false }, (r) => r.statusCode === 400 && way === 'http' ? ask('https') : exit(r.statusCode === 200 ? 0 : 1)).on('error', () => exit(1)); ask('http')"]
 # In exec form, so that SIGTERM reaches the node, which then transfers leadership.
 ENTRYPOINT ["node", "/app/dist/cli/main.js"]
 CMD ["serve"]

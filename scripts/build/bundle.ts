@@ -15,7 +15,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { build, type Plugin } from 'rolldown';
-import { PROGRAMS } from '../../src/server/package-files.ts';
+import { COURIER_PROGRAM, PROGRAMS } from '../../src/server/package-files.ts';
 import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
 import { componentsOf, noticesOf, withSlashes } from './components.ts';
 import { dependenciesOf } from './dependencies.ts';
@@ -28,6 +28,7 @@ import { privateMembers } from './private-members.ts';
  */
 const GROUPS: readonly (readonly string[])[] = [
   PROGRAMS,
+  [COURIER_PROGRAM],
   ['embedded/index', 'embedded/check-runtime', 'embedded/browser', 'embedded/keyv', 'client/index'],
 ];
 

@@ -12,7 +12,7 @@ import { startServer } from '../server/server.ts';
 import { NodeTls } from '../server/tls/node-tls.ts';
 import { VERSION } from '../server/version.ts';
 import type { HostPort } from '../server/addresses.ts';
-import { recordAddresses } from '../server/config/address-file.ts';
+import { addressFileToucher, recordAddresses } from '../server/config/address-file.ts';
 import { confirmAddresses, unconfirmedAddresses } from '../server/config/image-defaults.ts';
 import { warningsOf } from '../server/config/checks.ts';
 import { unknownVariables, withVariables } from '../server/config/read.ts';
@@ -53,8 +53,15 @@ export async function serve(given: Config, file?: ConfigFile): Promise<void> {
   );
   const followsFile = unconfirmedAddresses(file, config.dataDir, process.env).length === 0;
   const systemd = notifySystemd(log);
-  const starting = startServer(config, undefined, (obstacle) => {
-    if (systemd !== null) systemd.obstacle = obstacle;
+  const touchAddressFile = addressFileToucher(process.env);
+  const starting = startServer(config, undefined, {
+    watch(obstacle) {
+      if (systemd !== null) systemd.obstacle = obstacle;
+    },
+    onBusy() {
+      systemd?.beat();
+      touchAddressFile();
+    },
   });
   const server = await Promise.race([starting, stopRequested]).catch((error: unknown) => fail(log, error));
   if (typeof server === 'string') return end(log, 0);

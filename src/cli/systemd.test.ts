@@ -25,6 +25,18 @@ test("a starting node extends systemd's start timeout, and a ready node pings th
   expect(after(8000, null)).toEqual(['STOPPING=1']);
 });
 
+test('a slow request extends the start timeout without a turn of the event loop', () => {
+  const sent: string[] = [];
+  const notifier = new Notifier((message) => sent.push(message) > 0, 60_000);
+  vi.clearAllTimers();
+  sent.length = 0;
+  for (let second = 0; second < 30; second++) {
+    vi.advanceTimersByTime(1000);
+    notifier.beat();
+  }
+  expect(sent).toEqual(Array(2).fill('EXTEND_TIMEOUT_USEC=60000000'));
+});
+
 test('READY is retried if it could not be sent', () => {
   const send = vi.fn((message: string): boolean => message !== 'READY=1');
   new Notifier(send, Infinity).obstacle = () => null;

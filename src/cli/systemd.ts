@@ -4,7 +4,8 @@
  * systemd listens on a Unix datagram socket, which Node can't open, so `systemd-notify` sends the messages.
  * Spawning a process copies the page tables and blocks the event loop, for longer as the data grows. So one
  * shell is spawned before the data is loaded, and runs `systemd-notify` for each line that it reads. The
- * shell sends nothing on its own, so systemd kills the node if the event loop hangs.
+ * shell sends nothing on its own, so systemd kills the node if the event loop hangs, unless a slow request is
+ * making progress.
  */
 import { spawn } from 'node:child_process';
 import type { Writable } from 'node:stream';
@@ -62,6 +63,18 @@ export class Notifier {
     this.#beatAt = -Infinity;
   }
 
+  /** Sends a heartbeat if one is due. Also call this while a slow request makes progress. */
+  beat(): void {
+    const now = performance.now();
+    if (now - this.#beatAt < this.#beatMs) return;
+    const beat = this.#ready ? 'WATCHDOG=1' : `EXTEND_TIMEOUT_USEC=${START_TIMEOUT_MS * 1000}`;
+    if (this.#send(beat)) this.#beatAt = now;
+  }
+
+  get #beatMs(): number {
+    return (this.#ready ? this.#watchdogMs : START_TIMEOUT_MS) / BEATS_PER_TIMEOUT;
+  }
+
   stopping(): void {
     clearTimeout(this.#timer);
     this.#send('STOPPING=1');
@@ -75,11 +88,8 @@ export class Notifier {
     const repeats = this.#ready && this.#readyPollsLeft > 0;
     if ((repeats || status !== this.#status) && this.#send(`STATUS=${status}`)) this.#status = status;
     if (repeats && this.#send('READY=1')) this.#readyPollsLeft -= 1;
-    const beatMs = (this.#ready ? this.#watchdogMs : START_TIMEOUT_MS) / BEATS_PER_TIMEOUT;
-    const beat = this.#ready ? 'WATCHDOG=1' : `EXTEND_TIMEOUT_USEC=${START_TIMEOUT_MS * 1000}`;
-    const now = performance.now();
-    if (now - this.#beatAt >= beatMs && this.#send(beat)) this.#beatAt = now;
-    const pollMs = Math.min(beatMs, this.#ready ? RUNNING_POLL_MS : STARTING_POLL_MS);
+    this.beat();
+    const pollMs = Math.min(this.#beatMs, this.#ready ? RUNNING_POLL_MS : STARTING_POLL_MS);
     this.#timer = setTimeout(() => this.#poll(), pollMs).unref();
   }
 }

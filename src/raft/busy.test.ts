@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { GRACE_ELECTIONS_MAX } from './busy.ts';
+import { GRACE_ELECTIONS_MAX, whileBusy } from './busy.ts';
 import { isDiskStuck } from './election.ts';
 import { ELECTION_MS, HEARTBEAT_MS, Trio } from './testing/trio.ts';
 import { asNodeId } from './types.ts';
@@ -99,5 +99,32 @@ test('a leader that is short of CPU blames its disk only after the expected stal
   trio.pass(STALL_MS - HEARTBEAT_MS);
   expect(leaders(trio)).toBe('aaa');
   trio.pass(HEARTBEAT_MS);
+  expect(trio.node('a').resignation).toBe('disk');
+});
+
+/** Lets time pass in which `name` runs a request, and no node gets an event. */
+function runRequest(trio: Trio, name: string, ms: number): void {
+  trio.passQuietly(ms);
+  whileBusy(trio.node(name), trio.now, true);
+  trio.feed(name, { type: 'tick', diskLow: false });
+}
+
+test('after a long request, a follower reads the waiting heartbeats before it gives up its leader', () => {
+  const trio = Trio.ledBy('a');
+  trio.isolate('b');
+  runRequest(trio, 'b', STALL_MS);
+  expect(trio.node('b').leader).toBe('a');
+  runRequest(trio, 'b', STALL_MS);
+  expect(trio.node('b').leader).toBe(null);
+});
+
+test('a disk write outlasts one request of any length, but not a series of them', () => {
+  const trio = Trio.ledBy('a');
+  trio.slowDisks.add(asNodeId('a'));
+  trio.losesEntries.add(asNodeId('a'));
+  trio.propose('a', 'x');
+  runRequest(trio, 'a', 100 * STALL_MS);
+  expect(trio.node('a').role.name).toBe('leader');
+  for (let count = 0; count < 5; count++) runRequest(trio, 'a', 100 * STALL_MS);
   expect(trio.node('a').resignation).toBe('disk');
 });

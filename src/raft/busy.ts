@@ -10,8 +10,8 @@
  *
  * - The leader announces the commit of a slow entry before it applies it, so that all members run it at the
  *   same time.
- * - A busy member keeps sending heartbeats or replies, but only for a limited time. So a leader that is busy
- *   alone, for example in an endless loop, is still replaced.
+ * - A busy member keeps sending heartbeats or replies for as long as its work counts against a step limit,
+ *   and otherwise for a limited time. So a leader in a loop that nothing ends is still replaced.
  * - After an entry that took T, a member tolerates the silence of the others for another T, because they may
  *   be slower.
  * - A member that is short of CPU announces how long its garbage collector may stall it, and the others
@@ -20,46 +20,75 @@
  *
  * Only timeouts move, so safety is not affected.
  *
- * There is no heartbeat thread: it would keep a leader that is stuck alone, and could not serve the probes.
+ * Only the progress of a request causes these messages. A timer in another thread would keep a stuck leader.
  */
 import { quorumValue } from './configuration.ts';
 import { announceCommit } from './deferral.ts';
 import { broadcastHeartbeats } from './replication.ts';
-import { type Leader, type Node, send } from './state.ts';
+import { type Leader, type Node, type Progress, send } from './state.ts';
 import type { Effect, NodeId } from './types.ts';
 
 /** A node sends its first messages when it has been busy for this long. */
 export const BUSY_MS: number = 10;
-/**
- * Number of election timeouts for which a busy node keeps sending messages. A read of a million elements can
- * take that long. An election would only move the rest of a pipeline of such reads to the next leader.
- */
+/** Number of election timeouts for which a node keeps sending messages during work without a step limit. */
 export const BUSY_ELECTIONS_MAX: number = 10;
 /** The longest grace period, in election timeouts. */
 export const GRACE_ELECTIONS_MAX: number = 30;
 /** Expected stalls are generous estimates, so those below this many election timeouts are ignored. */
 const STALL_ELECTIONS_MIN = 2;
 
+/** The round in the reply of a busy follower, which responds to no heartbeat. Real rounds are higher. */
+export const BUSY_ROUND: number = 0;
+
 const NO_EFFECTS: readonly Effect[] = [];
 
 /**
  * Call often while a request runs, also from within an effect. Returns the effects that are due, which are
- * only `send` and `readLog`. The node counts as busy since its last step.
+ * only `send` and `readLog`. The node counts as busy since its last step. `isBounded`: whether a step limit
+ * will end the work.
  */
-export function whileBusy(node: Node, now: number): readonly Effect[] {
+export function whileBusy(node: Node, now: number, isBounded: boolean): readonly Effect[] {
   const { role, leader, term, recovering, options } = node;
-  const busyMs = now - node.now;
-  // The replies of the followers are waiting unread.
-  if (role.name === 'leader' && busyMs >= options.electionMs / 2)
-    extendGrace(node, now, options.electionMs / 2);
-  if (now < node.busyMessagesAt || busyMs >= BUSY_ELECTIONS_MAX * options.electionMs) return NO_EFFECTS;
+  if (isBounded) node.boundedWorkAt = now;
+  if (now < node.busyMessagesAt || mayBeEndless(node, now)) return NO_EFFECTS;
+  node.lastBusyAt = now;
   node.busyMessagesAt = now + options.heartbeatMs;
   node.effects = [];
   if (role.name === 'leader') {
     announceCommit(node, role);
     broadcastHeartbeats(node, role);
-  } else if (leader !== null) send(node, leader, { type: 'heartbeatReply', term, round: 0, recovering });
+  } else if (leader !== null)
+    send(node, leader, { type: 'heartbeatReply', term, round: BUSY_ROUND, recovering });
   return node.effects;
+}
+
+/** Whether the node has been busy for too long with work that no step limit ends. */
+export function mayBeEndless(node: Node, now: number): boolean {
+  return now - Math.max(node.now, node.boundedWorkAt) >= BUSY_ELECTIONS_MAX * node.options.electionMs;
+}
+
+/** Call before a step if the node {@link wasPaused}. */
+export function onResumed(node: Node, now: number): void {
+  const { role, options, persist } = node;
+  node.resumedAt = now;
+  if (node.lastBusyAt < node.now || now - node.lastBusyAt >= options.electionMs) return;
+  // The pause was a slow request, and the messages of the others are waiting unread.
+  if (role.name === 'leader' || node.now - node.leaderContact < options.electionMs)
+    extendGrace(node, now, options.electionMs / 2);
+  // One request, however long, must not use up the time that `mayBeDelayed` allows.
+  const excessMs = Math.max(0, now - node.now - BUSY_ELECTIONS_MAX * options.electionMs);
+  if (persist.inFlight !== null) persist.inFlight.since += excessMs;
+  if (role.name !== 'leader') return;
+  for (const progress of role.progress.values()) excuse(progress, excessMs, now);
+}
+
+/** Call before the contact is recorded. A follower can't acknowledge entries while it is busy. */
+export function onFollowerBusy(node: Node, progress: Progress): void {
+  excuse(progress, node.now - progress.lastContact, node.now);
+}
+
+function excuse(progress: Progress, ms: number, now: number): void {
+  if (progress.waitsSince !== null) progress.waitsSince = Math.min(now, progress.waitsSince + ms);
 }
 
 /** Starts a grace period after an entry that took `ms`. */

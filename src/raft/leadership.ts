@@ -72,7 +72,8 @@ export function becomeLeader(node: Node): void {
     uncommittedBytes: 0,
     heartbeatAt: 0,
     since: node.now,
-    reads: { round: 0, inFlight: [], pacer: new RoundPacer(ROUND_GAP_MS), waiting: [], confirmed: null },
+    // Above `BUSY_ROUND`.
+    reads: { round: 1, inFlight: [], pacer: new RoundPacer(ROUND_GAP_MS), waiting: [], confirmed: null },
     leaseWaitEnd: endOfEarlierLeases(node),
     deferral: { since: Number.NEGATIVE_INFINITY, timer: 'none', races: { entries: null, rounds: null } },
     transfer: null,

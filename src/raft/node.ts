@@ -35,7 +35,16 @@
  * only in `onMessage`.
  */
 import { applyCommitted, onLogReadForApply, onSlowEntry } from './applying.ts';
-import { BUSY_MS, isInGracePeriod, onEntryExecuted, onStallExpected, wasPaused } from './busy.ts';
+import {
+  BUSY_MS,
+  BUSY_ROUND,
+  isInGracePeriod,
+  onEntryExecuted,
+  onFollowerBusy,
+  onResumed,
+  onStallExpected,
+  wasPaused,
+} from './busy.ts';
 import {
   campaign,
   checkQuorum,
@@ -207,6 +216,8 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     readEntries: [],
     isApplyPaused: false,
     busyMessagesAt: now + BUSY_MS,
+    lastBusyAt: Number.NEGATIVE_INFINITY,
+    boundedWorkAt: Number.NEGATIVE_INFINITY,
     grace: { until: Number.NEGATIVE_INFINITY, freshAt: Number.NEGATIVE_INFINITY },
     expectedStalls: new Map(),
     resumedAt: Number.NEGATIVE_INFINITY,
@@ -238,7 +249,7 @@ export function configurationOf(node: Node): Configuration {
  */
 export function step(node: Node, event: Event): Effect[] {
   node.effects = [];
-  if (wasPaused(node, event.now)) node.resumedAt = event.now;
+  if (wasPaused(node, event.now)) onResumed(node, event.now);
   node.now = event.now;
   node.busyMessagesAt = event.now + BUSY_MS;
   const leaderBefore = node.leader;
@@ -455,6 +466,8 @@ function handle(node: Node, from: NodeId, message: Exclude<Message, { type: 'pre
       break;
     case 'heartbeatReply':
       if (role.name === 'leader') {
+        const progress = role.progress.get(from);
+        if (message.round === BUSY_ROUND && progress !== undefined) onFollowerBusy(node, progress);
         onHeartbeatReply(node, role, from, message);
         decideRace(node, role, 'rounds');
       }

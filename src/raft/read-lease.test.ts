@@ -50,7 +50,7 @@ test('a lease counts from when its round was sent', () => {
   trio.isolate('a');
   reads(trio, { mayUseLease: false });
   trio.passQuietly(LEASE_MS);
-  trio.message('b', 'a', { type: 'heartbeatReply', term: trio.node('a').term, round: 2, recovering: false });
+  trio.message('b', 'a', { type: 'heartbeatReply', term: trio.node('a').term, round: 3, recovering: false });
   expect(trio.reported('a', 'readReady')).toHaveLength(1);
   expect(reads(trio, { wall: 0 })).toBe(false);
 });

@@ -91,7 +91,9 @@ describe('a read on a follower', () => {
 describe('rounds', () => {
   const SLOW = Array.from({ length: SLOW_ROUNDS_MIN }, () => 20);
 
-  function confirm(trio: Trio, round: number): void {
+  /** Confirms the first `count` rounds. A new leader's heartbeats have the round 1. */
+  function confirm(trio: Trio, count: number): void {
+    const round = 1 + count;
     trio.message('b', 'a', { type: 'heartbeatReply', term: trio.node('a').term, round, recovering: false });
   }
 

@@ -373,6 +373,10 @@ export interface Node {
   isApplyPaused: boolean;
   /** When this node sends its next messages, if it is still busy then; see `busy.ts`. */
   busyMessagesAt: number;
+  /** When this node last sent them. */
+  lastBusyAt: number;
+  /** When this node last made progress with work that a step limit ends. */
+  boundedWorkAt: number;
   /**
    * The grace period of `busy.ts`. A message that arrives after `freshAt` has not just waited in a socket, so
    * it ends the period early.

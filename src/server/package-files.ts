@@ -23,6 +23,9 @@ export const PROGRAMS = [
   'cli/shell/watchdog/spawner',
 ] as const;
 
-export function programFile(name: (typeof PROGRAMS)[number]): string {
+/** A program that must start quickly, so it shares no chunk with the others. */
+export const COURIER_PROGRAM = 'transport/courier-thread';
+
+export function programFile(name: (typeof PROGRAMS)[number] | typeof COURIER_PROGRAM): string {
   return packageFile(`${name}${IS_BUILD ? '.js' : '.ts'}`);
 }

@@ -168,20 +168,27 @@ export interface RunningServer {
   stop(): Promise<void>;
 }
 
+/** What reports the node's state to a service manager or a probe. */
+export interface Supervisor {
+  /** Called immediately, with a function that returns why the node is not ready, or `null`. */
+  watch(obstacle: () => string | null): void;
+  /** Called often while a slow request blocks the event loop and makes progress. */
+  onBusy(): void;
+}
+
 /**
  * Starts a node. A node that bootstraps or joins a cluster has to wait for the other nodes. Rejects when the
  * directory, the ports, the configuration or the cluster prevent the start; the error gives the fix.
  * `onFatal` is called when a running node can't continue (a failed disk write, a broken invariant); the
- * process must then exit. `watch` is called immediately, with a function that returns why the node is not
- * ready, or `null`.
+ * process must then exit.
  */
 export async function startServer(
   config: NodeConfig,
   onFatal: (error: unknown) => void = crashProcess,
-  watch?: (obstacle: () => string | null) => void,
+  supervisor?: Supervisor,
 ): Promise<RunningServer> {
-  const server = new Server(config, onFatal);
-  watch?.(() => server.obstacle);
+  const server = new Server(config, onFatal, () => supervisor?.onBusy());
+  supervisor?.watch(() => server.obstacle);
   try {
     return await server.start();
   } catch (error) {
@@ -194,6 +201,7 @@ export async function startServer(
 class Server {
   readonly #config: NodeConfig;
   readonly #onFatal: (error: unknown) => void;
+  readonly #onBusy: () => void;
   readonly #logger: Logger;
   readonly #limits: LimitLog;
   readonly #guard: Guard;
@@ -247,9 +255,10 @@ class Server {
   /** Functions that cancel the timers. */
   readonly #timers: (() => void)[] = [];
 
-  constructor(config: NodeConfig, onFatal: (error: unknown) => void) {
+  constructor(config: NodeConfig, onFatal: (error: unknown) => void, onBusy: () => void) {
     this.#config = config;
     this.#onFatal = onFatal;
+    this.#onBusy = onBusy;
     this.#logger = newLogger(config, this.#console.timeline.logged);
     this.#limits = new LimitLog(systemClock, this.#logger);
     this.#guard = new Guard(config.clusterSecret);
@@ -528,6 +537,7 @@ class Server {
       hasHeadroom: HEADROOM_BYTES > 0 || undefined,
       heartbeatMs: LINK_HEARTBEAT_MS,
       electionBeats: (2 * ELECTION_HEARTBEATS * this.#config.heartbeatMs) / LINK_HEARTBEAT_MS,
+      courier: this.#tls?.newCourier(),
       logger: this.#logger,
       snapshots: {
         open: (index, checksum, offset) =>
@@ -790,6 +800,7 @@ class Server {
         urls: peerUrls(this.#config.peers),
         settings: sharedSettings(this.#config),
         onFatal: this.#onFatal,
+        onBusy: this.#onBusy,
       },
       transport,
     );

@@ -5,7 +5,7 @@
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { connect, type SecureContext, type TLSSocket } from 'node:tls';
+import { connect, type ConnectionOptions, type SecureContext, type TLSSocket } from 'node:tls';
 import { isForNode, isValidFor, wrongName } from './certificate.ts';
 
 export interface TlsDialOptions {
@@ -41,9 +41,7 @@ export function performHandshake(
       socket,
       ...(isIP(host) === 0 ? { servername: host } : {}),
       ...(how.context === undefined ? {} : { secureContext: how.context() }),
-      // Set explicitly, so that NODE_TLS_REJECT_UNAUTHORIZED can't turn the check off.
-      rejectUnauthorized: true,
-      checkServerIdentity: (_name, { raw }) => identityError(new X509Certificate(raw), host, how),
+      ...verificationOf(host, how),
     });
     const timer = setTimeout(() => {
       const text = `no response to the TLS handshake within ${msMax} ms: the process hangs, or has no --tls-cert`;
@@ -59,6 +57,18 @@ export function performHandshake(
       resolve(secure);
     });
   });
+}
+
+/** Returns the options with which a connection to `host` checks the certificate of the other end. */
+export function verificationOf(
+  host: string,
+  how: TlsDialOptions,
+): Pick<ConnectionOptions, 'rejectUnauthorized' | 'checkServerIdentity'> {
+  return {
+    // Set explicitly, so that NODE_TLS_REJECT_UNAUTHORIZED can't turn the check off.
+    rejectUnauthorized: true,
+    checkServerIdentity: (_name, { raw }) => identityError(new X509Certificate(raw), host, how),
+  };
 }
 
 function identityError(certificate: X509Certificate, host: string, how: TlsDialOptions): Error | undefined {

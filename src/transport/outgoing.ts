@@ -78,6 +78,10 @@ export class OutgoingStream {
     return true;
   }
 
+  get isEncrypted(): boolean {
+    return 'encrypted' in (this.#response.socket ?? {});
+  }
+
   /** Writes the frames of this event loop turn to the socket. */
   flush(): void {
     const bytes = this.#bytes;

@@ -4,7 +4,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import type { GroupId, Member, Message, NodeId } from '../raft/types.ts';
 import { RpcClient } from './rpc-client.ts';
-import { FrameError, encodeFrame, encodeLinkHeartbeat } from './codec.ts';
+import type { Courier } from './courier.ts';
+import { FrameDecoder, FrameError, encodeFrame, encodeLinkHeartbeat } from './codec.ts';
 import {
   type Cause,
   type Identity,
@@ -38,6 +39,10 @@ function laneOf(message: Message): Lane {
   return message.type === 'append' || message.type === 'installSnapshot' ? 'bulk' : 'control';
 }
 
+function isHeartbeat({ type }: Message): boolean {
+  return type === 'heartbeat' || type === 'heartbeatReply';
+}
+
 /** The options of the transport through which its peers reach the rest of the node. */
 export interface PeerHooks {
   /**
@@ -45,6 +50,8 @@ export interface PeerHooks {
    * busy leader can write to an open stream, but can't accept a new one.
    */
   readonly electionBeats?: number;
+  /** Missing without TLS. */
+  readonly courier?: Pick<Courier, 'deliver' | 'close'> | undefined;
   readonly logger: Logger;
   /** Returns this node's health report, which link heartbeats carry to the peers. */
   readonly encodedReport: () => Uint8Array;
@@ -95,6 +102,8 @@ export class Peer {
   #failure: Pick<LinkFailure, 'problem' | 'cause'> = { problem: 'not connected yet', cause: 'unreachable' };
   /** The last logged problem of each address since the connection was established. */
   readonly #problems = new Map<string, string>();
+  /** The last heartbeat or reply to one, if it is yet to be flushed. */
+  #heartbeat: Message | null = null;
   #closed = false;
 
   constructor(member: Member, options: PeerOptions) {
@@ -142,6 +151,7 @@ export class Peer {
   /** Queues the message; `false`: dropped. */
   send(message: Message): boolean {
     const stream = this.#outgoing[laneOf(message)];
+    if (isHeartbeat(message)) this.#heartbeat = message;
     return stream !== null && stream.write(encodeFrame(this.#options.self.id, this.id, message));
   }
 
@@ -153,6 +163,35 @@ export class Peer {
   /** Writes the frames of this event loop turn to the sockets. */
   flush(): void {
     for (const lane of LANES) this.#outgoing[lane]?.flush();
+    this.#heartbeat = null;
+  }
+
+  /**
+   * Flushes in the middle of a slow request, and keeps the streams of a peer that gets heartbeats from timing
+   * out. `isRepeated`: whether this turn of the event loop has flushed in this way before.
+   */
+  flushWhileBusy(isRepeated: boolean): void {
+    const { self, courier } = this.#options;
+    if (isRepeated && this.#heartbeat !== null) {
+      if (this.#outgoing.control?.isEncrypted === true) {
+        const frame = Buffer.concat(encodeFrame(self.id, this.id, this.#heartbeat)).toString('base64url');
+        const path = `/raft/v1/${self.group}/heartbeat?frame=${frame}`;
+        courier?.deliver({ url: this.url, path, headers: this.requestHeaders() });
+      } else this.#outgoing.bulk?.write([encodeLinkHeartbeat(self.id, this.id)]);
+    }
+    this.flush();
+  }
+
+  /** Handles a frame from the peer's courier. Throws a {@link FrameError} if it is invalid. */
+  onDelivery(frame: Buffer): void {
+    const { self, onMessage } = this.#options;
+    const onFrame = (from: NodeId, to: NodeId, message: Message): void => {
+      if (from !== this.id || to !== self.id || !isHeartbeat(message))
+        throw new FrameError(`unexpected ${message.type} from ${from} to ${to} in a request of ${this.id}`);
+      for (const lane of LANES) this.#incoming[lane].excuseSilence();
+      if (!this.#closed) onMessage(from, message);
+    };
+    new FrameDecoder(onFrame, () => {}).push(frame);
   }
 
   /**

@@ -486,6 +486,24 @@ test('closing the server ends the streams first', async () => {
 });
 
 /** Headers that n2 would send to n1. */
+test("a courier's request delivers a heartbeat of its sender, and nothing else", async () => {
+  const [n1, n2] = await pair();
+  const post = async (frame: Buffer, changed = {}): Promise<number> => {
+    const url = `${n1.url}/raft/v1/main/heartbeat?frame=${frame.toString('base64url')}`;
+    const headers = headersOf('n2', { 'x-kvorum-url': n2.url, ...changed });
+    const { statusCode, body } = await request(url, { method: 'POST', headers });
+    await body.dump();
+    return statusCode;
+  };
+  const valid = frameOf(n2.id, n1.id, heartbeat(1));
+  expect(await post(valid, { 'x-kvorum-cluster': 'other' })).toBe(REJECTIONS.cluster.status);
+  expect(await post(frameOf(asNodeId('n3'), n1.id, heartbeat(1)))).toBe(400);
+  expect(await post(frameOf(n2.id, n1.id, append(1)))).toBe(400);
+  expect(await post(Buffer.alloc(64, 0xff))).toBe(400);
+  expect(await post(valid)).toBe(204);
+  expect(n1.messages).toEqual([{ from: n2.id, message: heartbeat(1) }]);
+});
+
 function headersOf(id: string, changed: Record<string, string> = {}): Record<string, string> {
   return {
     'x-kvorum-cluster': 'test',

@@ -15,6 +15,8 @@
  *     A ──────────────────────────────────────▶ B     a snapshot file in chunks
  *            GET /raft/v1/main/channel, upgraded
  *     A ──────────────────────────────────────▶ B     responses to A's RPCs outside of Raft (`ask`)
+ *            POST /raft/v1/main/heartbeat?frame=…
+ *     A ──────────────────────────────────────▶ B     nothing: A is busy, and its TLS streams are blocked
  *
  *     and the same from B to A
  * ```
@@ -41,7 +43,7 @@
  *
  * The modules: `codec` (frames), `identity` (headers and rejections), `outgoing` and `incoming` (the two ends
  * of a stream), `raw-socket` (system calls without Node's streams), `snapshot` (files in chunks),
- * `rpc-client`,
+ * `courier` (heartbeats of a busy node), `rpc-client`,
  * `channel` and `rpc` (RPCs), `peer` (all streams with one node) and this one (all peers, the routes).
  */
 import { Readable } from 'node:stream';
@@ -60,6 +62,7 @@ import { ChannelServer, type RpcRoute } from './channel-server.ts';
 import { EMPTY_CONFIGURATION, type Standing, standingOf } from '../raft/configuration.ts';
 import type { Configuration, Member, Message, NodeId, SnapshotMeta } from '../raft/types.ts';
 import { RpcError } from './rpc.ts';
+import { FrameError } from './codec.ts';
 import { mayBeNodeAt } from './certificate.ts';
 import {
   type Caller,
@@ -163,6 +166,8 @@ export class Transport {
   readonly #rejectionLogged = new Map<Rejection, number>();
   readonly #heartbeatTimer: NodeJS.Timeout;
   #flushScheduled = false;
+  /** Whether this turn of the event loop has called {@link flushWhileBusy}. */
+  #isBusy = false;
   readonly #unreachable = new Set<NodeId>();
   #closed = false;
 
@@ -206,6 +211,10 @@ export class Transport {
     });
     app.get(`${path}/channel`, options, (request, reply) => {
       this.#serveChannel(request, reply);
+      return reply;
+    });
+    app.post(`${path}/heartbeat`, { logLevel: 'warn' }, (request, reply) => {
+      this.#serveHeartbeat(request, reply);
       return reply;
     });
     app.addHook('preClose', () => this.close());
@@ -327,6 +336,13 @@ export class Transport {
     for (const peer of this.#peers.values()) peer.flush();
   }
 
+  /** Like {@link flush}, for the heartbeats that are sent while a request blocks the event loop. */
+  flushWhileBusy(): void {
+    for (const peer of this.#peers.values()) peer.flushWhileBusy(this.#isBusy);
+    if (!this.#isBusy) setImmediate(() => (this.#isBusy = false));
+    this.#isBusy = true;
+  }
+
   /**
    * Whether a message can be sent to the peer now, because the peer has both of its streams open on this
    * node.
@@ -390,6 +406,7 @@ export class Transport {
     this.#peers.clear();
     this.#leaving.clear();
     await Promise.all([...peers, ...this.#channels.keys()].map((each) => each.close()));
+    await this.#options.courier?.close();
   }
 
   #newPeer(member: Member): Peer {
@@ -436,6 +453,18 @@ export class Transport {
     }
     reply.hijack();
     peer.accept(lane, urlIn(request.headers), reply.raw);
+  }
+
+  #serveHeartbeat(request: Request, reply: Reply): void {
+    const peer = this.#admit(request, reply);
+    if (peer === null) return;
+    try {
+      peer.onDelivery(Buffer.from(parameter(request.query, 'frame'), 'base64url'));
+      reply.code(204).send();
+    } catch (error) {
+      if (!(error instanceof FrameError)) throw error;
+      reply.code(400).send({ error: error.message });
+    }
   }
 
   #serveChannel(request: Request, reply: Reply): void {

@@ -590,7 +590,7 @@ export class Cluster {
   }
 
   /** Blocks the process for `ms`. Meanwhile it only sends the messages of a busy node. */
-  runSlowly(host: Host, ms: number, isEntry = true): void {
+  runSlowly(host: Host, ms: number, isEntry = true, isBounded: boolean = ms !== Infinity): void {
     this.coverage.count('slow entries applied');
     this.trace.note(this.now, host.id, `is busy for ${ms.toFixed(0)} ms`);
     const running = { startedAt: this.clock(host), until: this.now + ms + AFTER_ENTRY_MS, isEntry };
@@ -602,7 +602,7 @@ export class Cluster {
       // A process that was frozen in the meantime has no chance to do anything.
       if (host.pausedUntil > running.until) return this.schedule.after(0, host, () => this.finishEntry(host));
       if (leftMs <= 0) return this.finishEntry(host);
-      for (const effect of whileBusy(node, this.clock(host))) {
+      for (const effect of whileBusy(node, this.clock(host), isBounded)) {
         if (effect.type === 'send' && !host.sendsWhileBusy) continue;
         this.coverage.count('messages sent while busy');
         this.perform(host, node, effect);

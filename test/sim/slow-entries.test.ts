@@ -56,8 +56,8 @@ test('a follower that does not run the slow entry wins no votes', () => {
   for (const seed of SEEDS) {
     const { cluster, leader, term } = started(seed);
     const [first, second] = cluster.hosts.filter((host) => host !== leader) as [Host, Host];
-    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 8) * electionMs);
-    cluster.runSlowly(first, (BUSY_ELECTIONS_MAX + 4) * electionMs);
+    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 8) * electionMs, true, false);
+    cluster.runSlowly(first, (BUSY_ELECTIONS_MAX + 4) * electionMs, true, false);
     cluster.run(40 * electionMs);
     expect([terms(cluster), second.node!.leader]).toEqual([[term], leader.id]);
   }
@@ -79,9 +79,36 @@ test('writes that are in flight during a slow entry are acknowledged', () => {
 test('a leader that is busy alone with a read keeps its followers for a while', () => {
   for (const seed of SEEDS) {
     const { cluster, leader, term } = started(seed);
-    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 0.7) * electionMs, false);
+    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 0.7) * electionMs, false, false);
     cluster.run((BUSY_ELECTIONS_MAX + 10) * electionMs);
     expect([terms(cluster), leader.leads]).toEqual([[term], true]);
+  }
+});
+
+test.each(['the leader', 'all followers', 'all members'])(
+  'a read of any length within its step limit at %s causes no election, and fails no write',
+  (where) => {
+    for (const seed of SEEDS.slice(0, 3)) {
+      const { cluster, leader, term } = started(seed);
+      const preVotes = cluster.coverage.counts.get('pre-votes');
+      const write = cluster.propose(leader);
+      for (const host of cluster.hosts)
+        if (where !== (host === leader ? 'all followers' : 'the leader'))
+          cluster.runSlowly(host, 3 * GRACE_ELECTIONS_MAX * electionMs, false);
+      cluster.run(4 * GRACE_ELECTIONS_MAX * electionMs);
+      expect([cluster.checks.proposals[write]!.outcome, terms(cluster)]).toEqual(['acknowledged', [term]]);
+      expect(cluster.coverage.counts.get('pre-votes')).toBe(preVotes);
+    }
+  },
+);
+
+test('a leader that freezes during a long read is replaced as fast as ever', () => {
+  for (const seed of SEEDS.slice(0, 3)) {
+    const { cluster, leader } = started(seed);
+    cluster.runSlowly(leader, 100 * electionMs, false);
+    cluster.run(2 * BUSY_ELECTIONS_MAX * electionMs);
+    cluster.pause(leader, 1000 * electionMs);
+    awaitSuccessor(cluster, leader, FAILOVER_MS);
   }
 });
 

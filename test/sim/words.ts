@@ -44,7 +44,7 @@ export function describeMessage(message: Message): string {
 }
 
 function roundWords(round: number): string {
-  return round === 0 ? '' : ` round ${round}`;
+  return round <= 1 ? '' : ` round ${round}`;
 }
 
 /** Abbreviates consecutive entries of the same term as a range: `5..7@3 8@4`. */

@@ -13,7 +13,7 @@ import type { SnapshotterOptions } from './snapshotter.ts';
 /** The part of the transport that the driver needs. */
 export type Peers = Pick<
   Transport,
-  'send' | 'flush' | 'setPeers' | 'connected' | 'problem' | 'cause' | 'urlOf' | 'fetchSnapshot'
+  'send' | 'flushWhileBusy' | 'setPeers' | 'connected' | 'problem' | 'cause' | 'urlOf' | 'fetchSnapshot'
 >;
 import type { Interruptions } from '../abandonment/interruptions.ts';
 
@@ -49,6 +49,8 @@ export interface DriverOptions
   readonly settings: string;
   /** Called at most once, when the process must exit. The driver does nothing after that. */
   readonly onFatal: (error: unknown) => void;
+  /** Called often while a slow request blocks the event loop and makes progress. */
+  readonly onBusy?: () => void;
   /** Returns how long an entry has taken, for a simulation in which the clock stands still meanwhile. */
   readonly simulatedApplyMs?: (entry: Entry) => number;
   /** False turns off `batching/delays.ts`, so that tests can show that no guarantee depends on it. */

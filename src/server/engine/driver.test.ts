@@ -16,6 +16,7 @@ import {
 } from '../../raft/types.ts';
 import { BatchEncoder } from '../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
+import { meter } from '../../store/base/meter.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import type { Wal } from '../../wal/wal.ts';
 import { DELAY_MS, Interruptions } from '../abandonment/interruptions.ts';
@@ -114,7 +115,7 @@ const peers = {
   setPeers: (members, removed) => told.push(`${members.map((one) => one.id).join()} not ${removed.join()}`),
   send: () => undefined,
   connected: () => false,
-  flush: () => undefined,
+  flushWhileBusy: () => undefined,
   problem: () => null,
   cause: () => null,
   urlOf: () => null,
@@ -283,8 +284,10 @@ test('a leader sends the commit of a slow entry a turn before it applies it, and
     const match = asIndex(message.prevIndex + message.entries.length);
     driver.onMessage(follower, { type: 'appendReply', term, result: { ok: true, match } });
   };
-  const flush = (): void => void sent.push('flush');
-  const driver = open(undefined, undefined, { ...peers, connected: () => true, send, flush }, [follower]);
+  const flushWhileBusy = (): void => void sent.push('flush');
+  const driver = open(undefined, undefined, { ...peers, connected: () => true, send, flushWhileBusy }, [
+    follower,
+  ]);
   driver.start();
   driver.onMessage(follower, { type: 'timeoutNow', term });
   await written(driver, () => store.appliedIndex === 3);
@@ -304,6 +307,15 @@ test('a leader sends the commit of a slow entry a turn before it applies it, and
   passedMs += BUSY_MS;
   driver.whileBusy();
   expect(sent.slice(-2)).toEqual(['heartbeat', 'flush']);
+
+  for (const stepsMax of [Infinity, 1]) {
+    sent.length = 0;
+    passedMs += 3_600_000;
+    meter.stepsMax = stepsMax;
+    driver.whileBusy();
+    meter.turnOff();
+    expect(sent.includes('heartbeat')).toBe(stepsMax === 1);
+  }
   await driver.stop();
 });
 

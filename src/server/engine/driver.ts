@@ -15,7 +15,7 @@
  * what the core believed, and nothing more was promised.
  */
 import { FitCheck } from '../../memory/fit-check.ts';
-import { expectedStallMs, wasPaused, whileBusy } from '../../raft/busy.ts';
+import { expectedStallMs, mayBeEndless, wasPaused, whileBusy } from '../../raft/busy.ts';
 import { isDiskStuck } from '../../raft/election.ts';
 import { configurationOf, type Node, openNode, step } from '../../raft/node.ts';
 import { isStateObsolete } from '../../raft/snapshots.ts';
@@ -31,6 +31,7 @@ import {
   type Persist,
   type SnapshotMeta,
 } from '../../raft/types.ts';
+import { meter } from '../../store/base/meter.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
@@ -920,13 +921,15 @@ export class Driver implements Engine {
   /** Call often while a request runs, so that the node keeps sending heartbeats: see `raft/busy.ts`. */
   readonly whileBusy = (): void => {
     if (this.#stopped) return;
-    const effects = whileBusy(this.#node, this.#options.clock.monotonic());
+    const now = this.#options.clock.monotonic();
+    const effects = whileBusy(this.#node, now, meter.stepsMax !== Infinity);
+    if (!mayBeEndless(this.#node, now)) this.#options.onBusy?.();
     if (effects.length === 0) return;
     for (const effect of effects) {
       if (effect.type === 'send') this.#peers.send(effect.to, effect.message);
       else if (effect.type === 'readLog') this.#background(this.#readLog(effect));
     }
-    this.#peers.flush();
+    this.#peers.flushWhileBusy();
   };
 
   #apply(entry: Entry): void {

@@ -20,10 +20,12 @@ import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { certificateOf, isValidFor, wrongName } from '../../transport/certificate.ts';
+import { Courier } from '../../transport/courier.ts';
 import { dialWith } from '../../transport/dial.ts';
 import { DenialLogger } from '../access/denial-logger.ts';
 import { systemClock } from '../clock.ts';
 import type { Config } from '../config/config.ts';
+import { COURIER_PROGRAM, programFile } from '../package-files.ts';
 import type { TlsStatus } from '../status.ts';
 import { hostOf } from '../addresses.ts';
 import { ConfigError } from '../config/values.ts';
@@ -100,6 +102,12 @@ export class NodeTls {
     this.#logCertificate('TLS is on');
     const poll = (): void => void this.poll(hostOf(url())).then(() => this.#timer?.refresh());
     this.#timer = setTimeout(poll, POLL_INTERVAL_MS).unref();
+  }
+
+  newCourier(): Courier {
+    const onError = (err: unknown): void =>
+      this.#logger.warn({ err }, 'the thread for heartbeats failed, so a slow request may cause an election');
+    return new Courier(programFile(COURIER_PROGRAM), () => this.#credentials.options, onError);
   }
 
   /** Stops polling the files. Later requests still use TLS. */

@@ -35,7 +35,7 @@ export class PeersOf implements Peers {
     return this.#world.machine(peer)?.isUp === true && !this.#world.network.isCut(peer, this.#machine.id);
   }
 
-  flush(): void {}
+  flushWhileBusy(): void {}
 
   problem(): null {
     return null;

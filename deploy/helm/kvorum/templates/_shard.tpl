@@ -133,7 +133,20 @@ spec:
           ports: {{- include "kvorum.ports" $root | replace "port:" "containerPort:" | nindent 12 }}
           # The node responds even while it loads its data or waits for the other nodes, so it needs no startup probe.
           livenessProbe:
-            httpGet: { path: /livez, port: http{{ $scheme }} }
+            exec:
+              command:
+                - node
+                - -e
+                - |
+                  const { env, exit } = process;
+                  // During a slow request, the node touches this file instead of responding.
+                  const file = env.KVORUM_ADDRESS_FILE;
+                  if (file) require('fs').watchFile(file, { interval: 200 }, ({ ino }) => ino && exit(0));
+                  const host = env.KVORUM_HOST || '127.0.0.1';
+                  const target = { host, port: env.KVORUM_HTTP_PORT || 7380, path: '/livez', rejectUnauthorized: false };
+                  require('{{ if $scheme }}https{{ else }}http{{ end }}').get(target, ({ statusCode }) => exit(statusCode === 200 ? 0 : 1));
+                  // Some container runtimes do not end a probe at its timeout.
+                  setTimeout(exit, 4000, 1);
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6

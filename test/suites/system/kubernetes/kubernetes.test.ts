@@ -14,7 +14,7 @@ import {
   waitForReadiness,
   environmentOf,
   loseVolume,
-  probe,
+  probeLiveness,
   RESOURCES,
   SECRET,
   SET,
@@ -107,7 +107,7 @@ test('a majority of empty pods does not bootstrap a cluster, whether or not the 
     await waitForReadiness(cluster, pod, /^503.*waiting for kvorum-0 \([^)]*\)"/);
   startPod(cluster, first);
   for (const pod of [second, third]) await waitForReadiness(cluster, pod, /^503.*has no leader/);
-  for (const pod of cluster.nodes) expect(await probe(pod, 'livenessProbe')).toMatch(/^200/);
+  for (const pod of cluster.nodes) await probeLiveness(pod);
 });
 
 test('empty pods join a recovered directory, even one whose id is "auto"', async () => {

@@ -13,9 +13,9 @@ import { MAIN } from '../../../support/build.ts';
 import { run } from '../../../support/processes.ts';
 import { until } from '../../../support/wait.ts';
 
-type Probe = 'livenessProbe' | 'readinessProbe';
-
-interface Container extends Record<Probe, { httpGet: { path: string; port: string; scheme?: string } }> {
+interface Container {
+  livenessProbe: { exec: { command: string[] } };
+  readinessProbe: { httpGet: { path: string; port: string; scheme?: string } };
   command?: string[];
   args: string[];
   env: { name: string; value?: string; valueFrom?: { fieldRef: { fieldPath: string } } }[];
@@ -112,9 +112,15 @@ export async function loseVolume(cluster: Cluster, pod: NodeProcess): Promise<vo
   rmSync(pod.directory, { recursive: true });
 }
 
-/** Returns the status and body of the probe's response, or '' if there is no response. */
-export function probe(pod: NodeProcess, which: Probe): Promise<string> {
-  const { path, port, scheme = 'HTTP' } = containerOf(pod)[which].httpGet;
+/** Rejects if the liveness probe fails. */
+export async function probeLiveness(pod: NodeProcess): Promise<void> {
+  const [, ...args] = containerOf(pod).livenessProbe.exec.command;
+  await run('env', [`KVORUM_HTTP_PORT=${pod.httpPort}`, process.execPath, ...args]);
+}
+
+/** Returns the status and body of the response to the readiness probe, or '' if there is none. */
+export function probeReadiness(pod: NodeProcess): Promise<string> {
+  const { path, port, scheme = 'HTTP' } = containerOf(pod).readinessProbe.httpGet;
   const { containerPort } = containerOf(pod).ports.find(({ name }) => name === port)!;
   return fetch(`${scheme}://127.0.0.1:${portOf(pod, containerPort)}${path}`, { dispatcher: KUBELET })
     .then(async (response) => `${response.status} ${await response.text()}`)
@@ -125,7 +131,7 @@ export function probe(pod: NodeProcess, which: Probe): Promise<string> {
 export function waitForReadiness(cluster: Cluster, pod: NodeProcess, pattern: RegExp): Promise<void> {
   return until(`${pod.id} to respond with ${pattern}`, async () => {
     if (pod.process?.exitCode !== null) throw new Error(`${pod.id} ended:\n${cluster.logOf(pod)}`);
-    return pattern.test(await probe(pod, 'readinessProbe'));
+    return pattern.test(await probeReadiness(pod));
   });
 }
 
