@@ -356,6 +356,6 @@ function needsMore(bytes: number): string {
  * Returns the error reply to an aborted request, after reporting it to the host if a step limit is the cause.
  */
 export function reportStop(reason: StopReason, error: string): string {
-  if (reason === 'work' || reason === 'steps') meter.onStepLimit();
+  if (reason === 'work' || reason === 'steps' || reason === 'compute') meter.onStepLimit();
   return error;
 }

@@ -147,6 +147,8 @@ export const FORMAT_OF = {
   redisNumbers: 13,
   /** A change of `notify-keyspace-events` applies to the next request of the same entry. */
   immediateEventClasses: 13,
+  /** The setting `script-compute-limit`. */
+  computeLimit: 13,
 } as const;
 
 /** Newest format that this release reads. */

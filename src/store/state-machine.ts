@@ -344,7 +344,7 @@ export class StateMachine extends StoreState {
     this.#ordinal = ordinal;
     // Decide whether the abort counts as the write's outcome. For a client with a session, an -ERR reply is
     // final and consumes the sequence number, whereas -OOM and -BUSY do not.
-    const isOutcome = error.reason === 'work' || error.reason === 'steps' || error.reason === 'script';
+    const isOutcome = ['work', 'steps', 'compute', 'script'].includes(error.reason);
     this.#written = isOutcome ? written + 1 : written;
     if (!isOutcome) this.writes.rejections += 1;
     reply.error(reportStop(error.reason, this.#writeBudget.errorOf(error)));

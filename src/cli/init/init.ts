@@ -20,7 +20,7 @@ import { type Action, adviceFor, remainingCommands } from './next-steps.ts';
 import { checkedPlan, type Machine, type Plan, readBackupLocation } from './plan.ts';
 import { rebuild } from './rebuild.ts';
 import { openPlan } from './take-over.ts';
-import { SECRET_FILES, sharedSettings } from './templates.ts';
+import { SECRET_FILES, sharedSettings, stepLimits } from './templates.ts';
 
 export interface InitFlags extends JsonFlag {
   readonly dir: string;
@@ -102,7 +102,10 @@ async function earlierPlan(
 /** Generates the settings, the secrets and the CA. Returns a plan without nodes. */
 function newCluster(folder: Folder, { port, backupTo }: InitFlags): Plan {
   const plan = checkedPlan({ id: randomBytes(4).toString('hex'), port, tlsNames: [], nodes: [] });
-  folder.set(SETTINGS_FILE, sharedSettings(readFlag('--backup-to', backupTo, readBackupLocation)));
+  folder.set(
+    SETTINGS_FILE,
+    sharedSettings(readFlag('--backup-to', backupTo, readBackupLocation)) + stepLimits(),
+  );
   const { cert, key } = newAuthority(`kvorum CA ${plan.id}`);
   folder.set('operator/ca.crt', cert);
   folder.set('operator/ca.key', key);

@@ -28,6 +28,12 @@ function errorIn({ store, now }: Harness, args: readonly string[], bytes: number
   return error;
 }
 
+function computeError(): string {
+  const harness = new Harness();
+  harness.run('CONFIG', 'SET', 'script-compute-limit', '1000000');
+  return errorIn(harness, ['EVAL', LOOP, '0'], 1000);
+}
+
 function scriptMemoryError(): string {
   const harness = new Harness(FORMAT_OF.dataLimits);
   harness.run('SET', 'key', 'value');
@@ -45,6 +51,7 @@ function parserError(): string | null {
 const COMPOSED: readonly (readonly [string, LimitCause, () => string | null])[] = [
   ['request longer than {n} bytes', 'request_size', parserError],
   ['{name} was stopped after {n} steps', 'script_steps', () => errorOf('EVAL', LOOP, '0')],
+  ['{n} steps outside of commands', 'script_compute', computeError],
   ['{n} MB of memory', 'script_memory', scriptMemoryError],
   ['was stopped: {name}', 'fixed_limit', () => errorOf('EVAL', 'local function f() pcall(f) end f()', '0')],
   [

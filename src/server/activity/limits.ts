@@ -16,6 +16,7 @@ export type LimitCause =
   | 'disk_full'
   | 'request_steps'
   | 'script_steps'
+  | 'script_compute'
   | 'script_memory'
   | 'script_queue'
   | 'watch_history'
@@ -88,6 +89,11 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     summary: 'a script takes too many steps',
     remedy: 'raise script-step-limit with CONFIG SET, or do less in one call',
     errors: ['ERR script: {name} was stopped after {n} steps'],
+  },
+  script_compute: {
+    summary: 'a script takes too many steps outside of commands',
+    remedy: 'raise script-compute-limit with CONFIG SET, or do less in one call',
+    errors: ['ERR script: {name} was stopped: it took more than {n} steps outside of commands'],
   },
   script_memory: {
     summary: 'a script exceeds the fixed limit of the interpreter',

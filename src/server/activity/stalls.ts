@@ -11,6 +11,9 @@ import { type CpuClock, CpuMonitor } from './cpu-monitor.ts';
 
 /** A request or entry that runs for this long is a stall. */
 export const STALL_MS: number = 500;
+/** After a stall of this length, `kvorum lock` may give up a lock with the default TTL. */
+export const LOCK_STALL_MS: number = 3700;
+const SCRIPT_COMMAND = /\b(?:EVAL|FCALL)/i;
 const NAME_BYTES_MAX = 128;
 /** V8 reports a collection only after its end, which may come this long after the stall that it caused. */
 const COLLECTION_REPORT_MS = 2000;
@@ -35,6 +38,8 @@ export class Stalls {
   /** Number and total duration of the stalls. */
   count = 0;
   seconds = 0;
+  /** The last script that stalled this node for {@link LOCK_STALL_MS}. `at`: on the monotonic clock. */
+  #longScript: { readonly ms: number; readonly at: number } | null = null;
   readonly cpu: CpuMonitor;
   readonly #clock: CpuClock;
   readonly #logger: Pick<Logger, 'warn'> | null;
@@ -64,11 +69,18 @@ export class Stalls {
   addRequest(command: string, caller: Caller, ms: number): void {
     if (ms < STALL_MS) return;
     this.#count(ms);
+    if (ms >= LOCK_STALL_MS && SCRIPT_COMMAND.test(command)) this.#longScript = { ms, at: this.#lastStallAt };
     const { remoteAddress: address = '', name = '', userName: user = '' } = caller;
     this.#logger?.warn(
       { topic: 'stall', command, address, name: startOf(name, NAME_BYTES_MAX), user, ms: Math.round(ms) },
       this.#describe(command, ms, 'SLOWLOG GET shows the arguments'),
     );
+  }
+
+  /** Returns the duration of the last script that endangered locks, if that was within `recentMs`. */
+  longScriptMs(recentMs: number): number | null {
+    const script = this.#longScript;
+    return script !== null && this.#clock.monotonic() - script.at < recentMs ? script.ms : null;
   }
 
   /** Records a slow entry, unless one of its requests was recorded. Only the leader knows their clients. */

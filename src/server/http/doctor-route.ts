@@ -17,7 +17,7 @@ import { examineMachine } from '../health/machine.ts';
 import type { MemberStatus } from '../status.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import type { LimitLog } from '../activity/limit-log.ts';
-import { judgeLimits } from '../health/recent-limits.ts';
+import { judgeLimits, judgeScriptStalls } from '../health/recent-limits.ts';
 
 export const DOCTOR_PATH = '/v1/doctor';
 
@@ -68,6 +68,7 @@ async function examine(driver: Driver, { config, tls, backups, limits }: Examine
     ...(archive === null ? [] : [judgeArchiveSpace(archive, config.backupKeep)]),
     ...(await Promise.all(others.map((member) => examineLink(member, config)))),
     ...judgeLimits(limits.recent),
+    ...judgeScriptStalls(driver.activity.stalls, driver.store),
   ];
   const rejected = tls?.clientProblem ?? null;
   if (rejected !== null)

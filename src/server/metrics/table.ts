@@ -271,7 +271,7 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
   },
   {
     name: 'kvorum_stopped_requests_total',
-    help: 'Requests that were stopped at `request-step-limit` or `script-step-limit`, counted on the node that ran them for their client.',
+    help: 'Requests that were stopped at `request-step-limit`, `script-step-limit` or `script-compute-limit`, counted on the node that ran them for their client.',
     read: ({ driver }) => driver?.activity.stoppedRequests,
   },
   {

@@ -18,10 +18,19 @@ import { V8_LIMITS } from './v8-limits.ts';
 
 /**
  * The limit that was exceeded: the request's `memory` or `work`, the size of all `data`, the `steps` of one
- * script or of all scripts of the `entry`, or another limit of a `script`. `locked`: a script has reached a
- * locked slot. `full`: a script needs memory on a full node.
+ * script or of all scripts of the `entry`, the steps that a script may `compute`, or another limit of a
+ * `script`. `locked`: a script has reached a locked slot. `full`: a script needs memory on a full node.
  */
-export type StopReason = 'memory' | 'work' | 'data' | 'steps' | 'entry' | 'script' | 'locked' | 'full';
+export type StopReason =
+  | 'memory'
+  | 'work'
+  | 'data'
+  | 'steps'
+  | 'compute'
+  | 'entry'
+  | 'script'
+  | 'locked'
+  | 'full';
 
 /**
  * Thrown to abort a request that has exceeded a limit. Commands and scripts can't catch it. Has no stack

@@ -7,6 +7,7 @@ import {
   FORMAT_8_STEP_LIMIT_MAX,
   namesOverwrites,
   NOTIFY_SETTING,
+  COMPUTE_LIMIT_SETTING,
   READ_LEASE_SETTING,
   REQUEST_LIMIT_SETTING,
   settings,
@@ -44,6 +45,7 @@ const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
   [STEP_LIMIT_SETTING, FORMAT_OF.scriptStepLimit],
   [REQUEST_LIMIT_SETTING, FORMAT_OF.stepLimit],
   [READ_LEASE_SETTING, FORMAT_OF.readLease],
+  [COMPUTE_LIMIT_SETTING, FORMAT_OF.computeLimit],
   ['busy-reply-threshold', FORMAT_OF.redis8],
   ['lua-time-limit', FORMAT_OF.redis8],
 ]);

@@ -109,11 +109,18 @@ export const FORMAT_8_STEP_LIMIT_DEFAULT = 500_000_000;
 /** The highest `script-step-limit` in log format 8. */
 export const FORMAT_8_STEP_LIMIT_MAX = 2_000_000_000;
 
+/**
+ * Limits the steps that a script takes outside its commands and its reply. Those steps are up to ten times
+ * slower on a large Lua heap, and a script that moves much data needs few of them. So this limit ends an
+ * endless loop early, where a `script-step-limit` that low would also stop such a script.
+ */
+export const COMPUTE_LIMIT_SETTING = 'script-compute-limit';
+
 export const REQUEST_LIMIT_SETTING = 'request-step-limit';
-/** The default of `request-step-limit`: up to 20 s, well below the minute after which probes kill a node. */
+/** The default of `request-step-limit`. */
 export const REQUEST_LIMIT_DEFAULT = 10_000_000_000;
 
-/** The range of both step limits. */
+/** The range of the step limits. */
 const SETTABLE_STEPS = { min: 1_000_000, max: 1_000_000_000_000 } as const;
 
 function stepsOrZero(text: string): ReturnType<Setting['parse']> {
@@ -206,10 +213,16 @@ const SETTINGS: readonly Setting[] = [
     parse: stepsOrZero,
   },
   {
+    name: COMPUTE_LIMIT_SETTING,
+    initial: '0',
+    summary:
+      'Steps outside of commands after which a script or function is stopped and rolled back; 0: no limit',
+    parse: stepsOrZero,
+  },
+  {
     name: STEP_LIMIT_SETTING,
     initial: String(STEP_LIMIT_DEFAULT),
-    summary:
-      'Steps after which a script or function is stopped and rolled back; a step takes about a nanosecond',
+    summary: 'Steps after which a script or function is stopped and rolled back',
     parse: whole(SETTABLE_STEPS.min, SETTABLE_STEPS.max),
   },
   {

@@ -17,6 +17,7 @@ import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
 import {
+  COMPUTE_LIMIT_SETTING,
   FORMAT_8_STEP_LIMIT_DEFAULT,
   STEP_LIMIT_DEFAULT,
   STEP_LIMIT_SETTING,
@@ -193,6 +194,7 @@ export class ScriptCalls implements ScriptHost {
   readonly hasServer: boolean;
   readonly followsRedis8: boolean;
   readonly stepLimit: number;
+  readonly computeLimit: number;
   stop: RequestStopped | null = null;
   /** See `ScriptRuns`. */
   addedElements = 0;
@@ -232,6 +234,10 @@ export class ScriptCalls implements ScriptHost {
       context.format < FORMAT_OF.scriptStepLimit
         ? OLD_STEP_LIMIT
         : inputOf(context, Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? initial));
+    this.computeLimit =
+      context.format < FORMAT_OF.computeLimit
+        ? 0
+        : inputOf(context, Number(context.meta.get('settings', COMPUTE_LIMIT_SETTING) ?? 0));
     this.#context = new CallContext(context);
     this.#readOnly = readOnly;
     this.#full = full;

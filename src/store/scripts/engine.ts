@@ -152,11 +152,13 @@ class ScriptEngine {
     invariant(lua.host === null, `the script ${name} was started while another script is running`);
     reply.clear();
     lua.restore(image, host.stepLimit, guardsOf(host));
+    if (host.computeLimit > 0) lua.limitComputing(host.computeLimit);
     lua.host = host;
     lua.countsAll = host.countsAll;
     try {
       meter.work(RUN_STEPS + image.heap.length / COPIED_PER_STEP);
       const ended = call(lua, state);
+      lua.pauseComputing();
       // Moves the result to the stack position that it has in Redis, so that the Lua stack overflows at the
       // same depth.
       api.lua_replace(state, PLACE.handler + 1);
@@ -169,8 +171,13 @@ class ScriptEngine {
       if (error instanceof RequestStopped) host.stop = error;
       else if (reason === null) throw error;
       else {
-        const text = `ERR script: ${name} ${why(reason, host.stepLimit, lua.memoryMax)}`;
-        host.stop = new RequestStopped(reason === 'steps' ? reason : 'script', 0, text);
+        const stepLimit = reason === 'compute' ? host.computeLimit : host.stepLimit;
+        const text = `ERR script: ${name} ${why(reason, stepLimit, lua.memoryMax)}`;
+        host.stop = new RequestStopped(
+          reason === 'steps' || reason === 'compute' ? reason : 'script',
+          0,
+          text,
+        );
       }
       reply.clear();
     } finally {
@@ -320,6 +327,8 @@ function why(reason: StopReason | 'crash', stepLimit: number, memoryMax: number)
   switch (reason) {
     case 'steps':
       return `was stopped after ${stepLimit} steps, the most that one call may take`;
+    case 'compute':
+      return `was stopped: it took more than ${stepLimit} steps outside of commands`;
     case 'memory':
       return `was stopped: it needs more than ${memoryMax / MEGABYTE} MB of memory`;
     case 'length':

@@ -83,7 +83,7 @@ export const HELD_BYTES_MAX: number = 128 * MIB;
  */
 export const PROTECTED_CALLS_MAX = 80;
 
-export type StopReason = 'steps' | 'memory' | 'length' | 'depth';
+export type StopReason = 'steps' | 'compute' | 'memory' | 'length' | 'depth';
 
 /** Thrown through the interpreter when a script exceeds a limit. */
 export class ScriptStopped extends Error {
@@ -219,6 +219,10 @@ export class Lua {
   #reserve = 0;
   /** The remaining steps when the meter was last charged. */
   #charged = 0;
+  /** The remaining steps at which the script has used up its `script-compute-limit`. */
+  #computeEnd = -Infinity;
+  /** The remaining steps when computing was paused; -1 while it is not. */
+  #pausedAt = -1;
   /** A cache of the function table, whose `get` is slow. */
   readonly #functions = new Map<number, WasmFunction>();
   readonly #hostSlots: ReadonlyMap<HostFunction, number>;
@@ -305,7 +309,24 @@ export class Lua {
   #refuel(left: number): void {
     this.#setFuel(left);
     if (left < 0) throw new ScriptStopped('steps');
+    if (Math.max(left, this.#pausedAt) < this.#computeEnd) throw new ScriptStopped('compute');
     this.chargeMeter();
+  }
+
+  /** Limits the steps from now on, except during pauses. The limit is checked after each slice. */
+  limitComputing(steps: number): void {
+    this.#computeEnd = this.fuel - steps;
+  }
+
+  /** Call before work that runs no Lua code: a command, or the conversion of the script's result. */
+  pauseComputing(): void {
+    if (this.#computeEnd > 0) this.#pausedAt = this.fuel;
+  }
+
+  resumeComputing(): void {
+    if (this.#pausedAt === -1) return;
+    this.#computeEnd -= this.#pausedAt - this.fuel;
+    this.#pausedAt = -1;
   }
 
   #setFuel(steps: number): void {
@@ -383,6 +404,8 @@ export class Lua {
     const end = this.#heapStart + heap.length;
     this.#dirtyEnd = Math.max(this.#dirtyEnd, this.#break());
     this.#depth = 0;
+    this.#computeEnd = -Infinity;
+    this.#pausedAt = -1;
     if (end > this.#bytes.length) this.#grow(end);
     if (this.#dirtyEnd > end) this.#words.fill(0, end >> 2, this.#dirtyEnd >> 2);
     this.#dirtyEnd = end;

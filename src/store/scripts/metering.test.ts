@@ -29,6 +29,7 @@ function stepsOf(code: string): number {
     protocol: 2,
     random: new RedisRandom(),
     stepLimit: OLD_STEP_LIMIT,
+    computeLimit: 0,
     stop: null,
   };
   return engine.runScript(compiled.image, { name: 'test', keys: [], args: [], host }, new Recording());

@@ -84,7 +84,8 @@ function stopped(context: Context, stop: RequestStopped, wrote: boolean): string
     return text;
   }
   const isSetting = reason === 'steps' && format >= FORMAT_OF.scriptStepLimit;
-  const remedy = `Do less in one call${isSetting ? ', or raise script-step-limit' : ''}.`;
+  const setting = reason === 'compute' ? 'script-compute-limit' : isSetting ? 'script-step-limit' : null;
+  const remedy = `Do less in one call${setting === null ? '' : `, or raise ${setting}`}.`;
   if (canRollBack) throw new RequestStopped(reason, 0, `${text}; not applied. ${remedy}`);
   return reportStop(reason, `${text}${wrote ? '; what it wrote before stays written' : ''}. ${remedy}`);
 }
@@ -116,7 +117,8 @@ export function runFor(
   scriptHistory.record(given, steps, keySteps, host.addedElements);
   // Clients send a script's text once, and then its hash.
   if (name !== given) scriptHistory.record(name, steps, keySteps, host.addedElements);
-  context.scripts.spend(steps, steps > host.stepLimit || host.stop?.reason === 'work');
+  const reason = host.stop?.reason;
+  context.scripts.spend(steps, steps > host.stepLimit || reason === 'work' || reason === 'compute');
   if (host.stop !== null) return reply.error(stopped(context, host.stop, host.wrote));
   // The script's first command that needs memory was rejected. A retry may succeed once memory has been
   // freed.

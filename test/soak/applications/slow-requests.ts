@@ -7,7 +7,7 @@ import type { Soak } from '../run.ts';
 const LOOP = "local text = ('x'):rep(65536) for i = 1, tonumber(ARGV[1]) do redis.sha1hex(text) end";
 const SAMPLES = 4;
 const SAMPLE_TURNS = 1000;
-const NO_LIMITS = ['script-step-limit', String(1e12), 'request-step-limit', '0'];
+const NO_LIMITS = ['script-step-limit', String(1e12), 'script-compute-limit', '0', 'request-step-limit', '0'];
 
 /** A read stalls one node, and a write all nodes of its shard. */
 type Kind = 'read' | 'write';

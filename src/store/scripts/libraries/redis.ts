@@ -108,9 +108,10 @@ const reply = new Recording();
 function command(raises: boolean): HostFunction {
   return (lua, state) => {
     const host = hostOf(lua, state, 'redis.call/pcall');
-    const args = takeArguments(lua, state);
-    if (args === null) return raises ? lua.raise(state) : 1;
+    lua.pauseComputing();
     try {
+      const args = takeArguments(lua, state);
+      if (args === null) return raises ? lua.raise(state) : 1;
       const rejection = host.call(args, reply);
       lua.charge(host.callSteps);
       if (rejection !== null || reply.isError()) {
@@ -122,6 +123,7 @@ function command(raises: boolean): HostFunction {
       return 1;
     } finally {
       reply.clear();
+      lua.resumeComputing();
     }
   };
 }
