@@ -34,3 +34,9 @@ declare module 'express-session' {
   }
   export default function session(options: Options): unknown;
 }
+
+declare module 'redis-gcra' {
+  export default function gcra(options: { redis: unknown; burst: number; rate: number; period: number }): {
+    limit(request: { key: string }): Promise<{ limited: boolean }>;
+  };
+}
