@@ -180,7 +180,8 @@ export function freeHeapForRetry(
   const wanted = stop.reason === 'data' ? data + stop.missingBytes : 2 * memory + stop.missingBytes;
   // A script may grow without bound, and must not evict a whole cache.
   const canNeverFit = wanted > Math.min(REQUEST_BYTES_MAX, heap.knownLimit(machine.bytes));
-  if (canNeverFit || call.command.runsScripts === true) throw heapFull(machine.bytes, wanted);
+  if (canNeverFit || call.command.runsScripts === true)
+    throw heapFull(machine.bytes, wanted, stop.reason === 'memory' ? 'do less in one call' : undefined);
   freeHeap(parts, wanted, new Set(keysOf(call.command, call.args)));
   return allowanceWith(machine.bytes, Math.max(data, wanted), Math.max(memory, wanted));
 }
@@ -203,11 +204,15 @@ export function readTooLarge(command: string, budgetBytes: number): StoreError {
   );
 }
 
-function heapFull(held: number, more: number): StoreError {
+function heapFull(
+  held: number,
+  more: number,
+  remedy = 'delete entries, set the option eviction',
+): StoreError {
   return new StoreError(
     'MEMORY',
-    `the heap has no space for ${more} more bytes in addition to the store's ${held} bytes; delete entries, ` +
-      'set the option eviction, or start Node with a larger --max-old-space-size',
+    `the heap has no space for ${more} more bytes in addition to the store's ${held} bytes; ${remedy}, ` +
+      'or start Node with a larger --max-old-space-size',
   );
 }
 

@@ -67,6 +67,7 @@ export class ChangeNotifier {
     this.index = new KeyIndex(machine);
     this.listening = order !== null;
     machine.listener = {
+      bytesPerChange: () => (this.isWatched ? QUEUED_CHANGE_BYTES : 0),
       replacing: (previous, reason) => {
         // The library has no off-heap strings.
         if (this.watchers.needsDetails)

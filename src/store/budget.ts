@@ -12,6 +12,10 @@
  * copies it once for the rollback. Sending a string that was stored whole needs no extra memory. A bitmap, or
  * a long string that was built with `SETRANGE` or `APPEND`, needs twice its length.
  *
+ * The data needed to undo a write has an additional budget, a share of the size of the data. Deleting a key
+ * needs none, because its memory only moves to the undo log: see `keyspace/undo-log.ts`. It frees none before
+ * the commit either, so it does not make the budget larger.
+ *
  * The budget of a write follows from the allowance in its log entry and from the replicated size of the data,
  * so all nodes stop the same requests. Reads change nothing, and get their budget from the node that runs
  * them. The step limit is a replicated setting. The writes and the reads of a transaction each have the whole
@@ -40,6 +44,11 @@ export const REQUEST_BYTES_MAX: number = 2 * 2 ** 30;
  */
 const UNDERCOUNT = 2;
 /**
+ * The additional budget of the undo log, as a fraction of the size of the data. It fits between a full heap
+ * and `--memory`, because the undo log of a large request is mostly off-heap.
+ */
+const UNDO_SHARE = 1 / 4;
+/**
  * Upper bounds of the memory that a command adds if `isBounded` accepts it: per argument, and for converting
  * a collection to another encoding.
  */
@@ -51,6 +60,7 @@ const SHORT_ARGUMENTS_MAX = 16;
 const LARGER_MEMORY = 'a larger --memory.';
 const RAISE_LIMIT = `or raise ${REQUEST_LIMIT_SETTING}.`;
 const REMEDY = `Do less in one request, delete keys, or give the nodes ${LARGER_MEMORY}`;
+const REMEDY_WITHOUT_GROWTH = `Split it into smaller requests, or give the nodes ${LARGER_MEMORY}`;
 
 /**
  * The memory limits for the requests of a log entry. They are total sizes rather than increments, so several
@@ -157,7 +167,11 @@ export class WriteBudget {
   bytes = 0;
   hasStepLimit = true;
   #left = 0;
+  #undoLeft = 0;
   #dataMax = 0;
+  /** The size of the data before the request, and the advice if it needs too much memory. */
+  #held = 0;
+  #remedy = REMEDY;
   #steps = 0;
   #stepsMax = Infinity;
   readonly #allowance = { ...UNLIMITED };
@@ -194,7 +208,9 @@ export class WriteBudget {
   }
 
   /** Starts a request. The caller opens the undo log. */
-  begin(allowance: Allowance, { bytes }: Databases, stepsMax: number): void {
+  begin(allowance: Allowance, { bytes, undo }: Databases, stepsMax: number): void {
+    this.#held = bytes;
+    this.#undoLeft = undo.hasOwnBudget ? Math.min(REQUEST_BYTES_MAX, Math.floor(bytes * UNDO_SHARE)) : 0;
     this.#steps = 0;
     this.#stepsMax = this.hasStepLimit ? stepsMax : Infinity;
     this.bytes = this.#left = requestBytes(allowance, bytes);
@@ -205,6 +221,7 @@ export class WriteBudget {
    * Replaces `begin` and `resume` for a command without undo log and step limit: see `DataCommand.direct`.
    */
   beginDirect(allowance: Allowance, { bytes }: Databases): void {
+    this.#held = bytes;
     meter.left = this.bytes = requestBytes(allowance, bytes);
     meter.dataMax = this.#dataMax = dataMax(allowance, bytes);
   }
@@ -212,6 +229,7 @@ export class WriteBudget {
   /** Call before each command that writes. */
   resume(): void {
     meter.left = this.#left;
+    meter.undoLeft = this.#undoLeft;
     meter.dataMax = this.#dataMax;
     meter.steps = this.#steps;
     meter.stepsMax = this.#stepsMax;
@@ -221,6 +239,7 @@ export class WriteBudget {
   pause({ bytes }: Databases): void {
     meter.requireData(bytes);
     this.#left = meter.left;
+    this.#undoLeft = meter.undoLeft;
     this.#steps = meter.steps;
     meter.turnOff();
   }
@@ -241,7 +260,8 @@ export class WriteBudget {
     this.buffer.clear();
   }
 
-  rollBack({ undo }: Databases): void {
+  rollBack({ undo, bytes }: Databases): void {
+    this.#remedy = undo.hasOwnBudget && bytes <= this.#held ? REMEDY_WITHOUT_GROWTH : REMEDY;
     meter.turnOff();
     if (undo.isOpen) undo.rollBack();
     this.buffer.clear();
@@ -249,7 +269,7 @@ export class WriteBudget {
 
   /** Returns the error reply for an aborted request. */
   errorOf({ reason, missingBytes, text }: RequestStopped): string {
-    if (reason === 'memory') return `${needsMore(this.bytes)}; not applied. ${REMEDY}`;
+    if (reason === 'memory') return `${needsMore(this.bytes)}; not applied. ${this.#remedy}`;
     if (reason === 'work') return tooManyWriteSteps(this.#stepsMax);
     if (reason !== 'data') return text;
     const size = Math.ceil(this.#dataMax + missingBytes);

@@ -291,6 +291,12 @@ export function needsMemory(
   return allocates && (keyspace === null || command.addsNothing?.(args, keyspace) !== true);
 }
 
+/** Whether a call that made the data grow by `growth` bytes has stored nothing, not even its arguments. */
+export function hasOnlyRemoved({ keySpecs, onFullDisk, flags }: DataCommand, growth: number): boolean {
+  const removes = growth < 0 || (growth === 0 && onFullDisk !== undefined);
+  return removes && keySpecs.length === 1 && !flags.includes('denyoom');
+}
+
 /** Whether the command returns the elements that it removes from its first key. */
 export function isPop({ keySpecs }: Pick<CommandSpec, 'keySpecs'>): boolean {
   const flags = keySpecs[0]?.flags;

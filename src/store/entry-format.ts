@@ -149,6 +149,8 @@ export const FORMAT_OF = {
   immediateEventClasses: 13,
   /** The setting `script-compute-limit`. */
   computeLimit: 13,
+  /** Deleting a key costs a request no memory, and the undo log has a budget of its own. */
+  freeDeletions: 13,
 } as const;
 
 /** Newest format that this release reads. */

@@ -106,6 +106,7 @@ export class Draft {
     scratch ??= new StoreContext(emptyState({ kind: 'heap', timed: false }));
     const { keyspace, databases } = scratch;
     scratch.format = FORMAT_MAX;
+    databases.hasLocalBudgets = true;
     scratch.sketches.clear();
     scratch.now = this.#now();
     scratch.seed(Math.floor(Math.random() * 2 ** 32), 0);

@@ -61,7 +61,7 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
   },
   request_memory: {
     summary: 'a request or script needs more memory than is free',
-    remedy: 'give all nodes a larger --memory, delete keys, or do less in one request',
+    remedy: 'do less in one request, or give all nodes a larger --memory',
     errors: [
       'OOM the request needs more than the {n} bytes of memory that are free for it',
       'OOM the request makes the data grow to {n} bytes, and there is room for {n}',

@@ -21,6 +21,7 @@ import {
   UNLIMITED,
 } from '../../store/budget.ts';
 import { needsMemory } from '../../store/command.ts';
+import { databaseAfter } from '../../store/commands/databases.ts';
 import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { settingError } from '../../store/commands/settings.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
@@ -178,9 +179,17 @@ export class Eviction {
       if (bytes > REQUEST_BYTES_MIN) return true;
       if (store.format < FORMAT_OF.dataLimits && calls.some(runsWritingScript)) return true;
     }
-    // In a transaction, earlier commands may change what a later one adds.
-    const keyspace = request.kind === 'command' ? store.databases.at(request.database ?? 0) : null;
-    return calls.some(({ command, args }) => needsMemory(command, args, keyspace, state));
+    let database = request.database ?? 0;
+    let isPredictable = true;
+    for (const call of calls) {
+      const { command, args } = call;
+      database = databaseAfter(call, database);
+      if (needsMemory(command, args, isPredictable ? store.databases.at(database) : null, state)) return true;
+      // Other writes than deletions may change what a later command adds.
+      isPredictable &&=
+        !command.write || command.onFullDisk === 'accepted' || command.addsNothing !== undefined;
+    }
+    return false;
   }
 
   /** Returns the error for a `maxmemory` that exceeds the capacity of the nodes; otherwise `null`. */

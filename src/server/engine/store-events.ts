@@ -14,7 +14,7 @@ import type {
 import type { StateMachine } from '../../store/state-machine.ts';
 
 /** All events of a node's store. */
-export interface StoreEventHandlers extends Required<StoreListener> {
+export interface StoreEventHandlers extends Required<Omit<StoreListener, 'bytesPerChange'>> {
   /** Called once, when the store has caught up with the cluster: see `Engine.caughtUp`. */
   caughtUp(): void;
 }

@@ -76,6 +76,8 @@ export function stringBytes(length: number): number {
 class Meter {
   /** Bytes that the request may still allocate. */
   left: number = Infinity;
+  /** Bytes that the request has besides, for its undo log: see {@link chargeUndo}. Negative if overdrawn. */
+  undoLeft = 0;
   /** Size up to which the request may make the data grow, as `Databases.bytes` counts it. */
   dataMax: number = Infinity;
   /** Steps that the request has taken, and may take. */
@@ -126,6 +128,27 @@ class Meter {
     this.report(bytes);
   }
 
+  /** Like `charge`, but uses up `undoLeft` first. */
+  chargeUndo(bytes: number): void {
+    if ((this.undoLeft -= bytes) >= 0) return this.report(bytes);
+    this.left += Math.max(0, this.undoLeft + bytes);
+    this.charge(bytes);
+  }
+
+  /** Offsets the next `bytes` of `chargeUndo`. */
+  credit(bytes: number): void {
+    const overdrawn = Math.max(0, -this.undoLeft);
+    this.undoLeft += bytes;
+    this.left += Math.min(bytes, overdrawn);
+  }
+
+  /**
+   * Refunds all charges since `left` and `undoLeft` had these values, except for those of the undo log.
+   */
+  refund(left: number, undoLeft: number): void {
+    this.left = left + Math.min(0, this.undoLeft) - Math.min(0, undoLeft);
+  }
+
   /**
    * Counts an allocation towards `largeBytes` and `beforeLarge`, without charging for it. Call this for a
    * large allocation that was charged in small parts.
@@ -165,6 +188,7 @@ class Meter {
 
   turnOff(): void {
     this.left = Infinity;
+    this.undoLeft = 0;
     this.dataMax = Infinity;
     this.stepsMax = Infinity;
   }

@@ -15,7 +15,9 @@ import {
   unitName,
 } from './expire-time.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import type { Entry } from '../keyspace/entry.ts';
+import type { Keyspace } from '../keyspace/keyspace.ts';
 
 interface Conditions {
   nx: boolean;
@@ -96,6 +98,11 @@ function runTtl(unit: TimeUnit): Run {
   };
 }
 
+/** Whether the time makes EXPIRE or one of its variants delete the key. */
+function isPast(time: number, unit: TimeUnit, { format, usage }: Keyspace): boolean {
+  return time * unit.milliseconds <= (unit.absolute && format >= FORMAT_OF.freeDeletions ? usage.now : 0);
+}
+
 function expire(name: string, unit: TimeUnit, since: string, summary: string): DataRow {
   return {
     name,
@@ -104,7 +111,8 @@ function expire(name: string, unit: TimeUnit, since: string, summary: string): D
     flags: ['write', 'fast'],
     keyUse: 'RW update',
     takesLittle: true,
-    addsNothing: ([, key = '', time], keyspace) => Number(time) <= 0 || keyspace.peek(key)?.expiresAt !== 0,
+    addsNothing: ([, key = '', time], keyspace) =>
+      isPast(Number(time), unit, keyspace) || keyspace.peek(key)?.expiresAt !== 0,
     usage: `<key> <${unitName(unit)}> [NX|XX|GT|LT]`,
     summary,
     since,

@@ -17,9 +17,10 @@ import { fnv1a } from '../base/fnv.ts';
 import { meter } from '../base/meter.ts';
 import type { EventClass, RemovalReason } from './listener.ts';
 import type { LockIndex } from './lock-index.ts';
-import { reportChange, reportEvent, reportPrevious } from './notifications.ts';
+import { reportChange, reportEvent, reportPrevious, reportSilentChange } from './notifications.ts';
+import { type Lender, OldText } from './packed-calls.ts';
 import { PartExpiries } from './part-expiries.ts';
-import { ownObjectBytes, SavedKey } from './saved-key.ts';
+import { type KeyState, ownObjectBytes, SavedKey } from './saved-key.ts';
 import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
 import type { Collection } from '../types/collection.ts';
@@ -55,7 +56,7 @@ const LISTED_KEYS_MAX = { flush: 4096, swap: 64 } as const;
  * A point-in-time view of the keys (see `view.ts`). It is notified before every change, so that it can keep
  * the old state.
  */
-export interface View {
+export interface View extends Lender {
   /** Bytes of off-heap memory that only this view still needs. */
   readonly packedBytes: number;
   /** Estimated memory of all its old values. */
@@ -121,6 +122,11 @@ export class Keyspace {
 
   get writeNumber(): number {
     return this.#shared.writeNumber;
+  }
+
+  /** See `SharedState.format`. */
+  get format(): number {
+    return this.#shared.format;
   }
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
@@ -352,6 +358,7 @@ export class Keyspace {
     if (this.#shared.undo.beforeChange()) {
       meter.charge((entry === undefined ? KEY_BYTES : 0) + ownObjectBytes(value));
       this.#save(key, entry);
+      if (this.#shared.undo.hasWaived && !isString(value)) this.#shared.undo.reuse(this.readCopyBytes(value));
     }
     if (entry === undefined) {
       if (this.#views.length > 0) for (const view of this.#views) view.beforeAdd(key, hash);
@@ -403,9 +410,7 @@ export class Keyspace {
       if (!isString(value)) value.keepLayout?.(this.#shared.keepsLayouts);
     } else if (entry.version === this.writeNumber) return;
     if (silently) {
-      const { ownership, undo } = this.#shared;
-      const { database } = this;
-      if (ownership.tracksChanges) undo.whenApplied(() => ownership.keyChanged(key, database));
+      reportSilentChange(this.#shared, key, this.database);
       return;
     }
     this.#markWritten(entry);
@@ -455,7 +460,7 @@ export class Keyspace {
     const entry = this.#table.get(key, hash);
     if (entry === undefined) return false;
     const { undo } = this.#shared;
-    if (undo.isOpen && (reason === 'expired' || undo.beforeChange())) this.#save(key, entry);
+    if (undo.isOpen && (reason === 'expired' || undo.beforeChange())) this.#save(key, entry, true);
     if (this.#views.length > 0) this.#notifyViews(entry, hash);
     const hasExpired = reason === 'deleted' && isExpired(entry, this.usage.now);
     reportPrevious(this.#shared, key, entry, hasExpired ? 'expired' : reason, this.database);
@@ -629,7 +634,7 @@ export class Keyspace {
    * Restores a key during a rollback. Sends no notifications, and leaves it to the undo log to restore the
    * store's total `bytes`.
    */
-  putBack(saved: SavedKey): void {
+  putBack(saved: KeyState): void {
     const { key, value } = saved;
     const hash = fnv1a(key);
     let entry = this.#table.get(key, hash);
@@ -651,6 +656,15 @@ export class Keyspace {
     this.#dataSize.copyFrom(this.#dataSizeBefore);
     this.#changing = [];
     for (const view of this.#views) view.afterUndo();
+  }
+
+  /** Returns the undo log's form of an old value. If a view has it too, it is not held twice. */
+  oldText(key: string, text: string): OldText {
+    return new OldText(
+      text,
+      this.#views.find((view) => view.textOf(key) === text),
+      key,
+    );
   }
 
   /** Calls the view before every change from now on. */
@@ -728,14 +742,18 @@ export class Keyspace {
   }
 
   /** Adds the key to the open undo log, unless the request has written it before. */
-  #save(key: string, entry: Entry | undefined): void {
+  #save(key: string, entry: Entry | undefined, isDeleted = false): void {
     const { undo } = this.#shared;
+    undo.packIfMany();
     if (entry !== undefined && entry.version > undo.writeNumber) return;
     if (this.#savingRequest !== undo.serial) this.#dataSizeBefore.copyFrom(this.#dataSize);
     this.#savingRequest = undo.serial;
     const removal = this.#removals[bucketOf(fnv1a(key))] ?? 0;
     const saved = new SavedKey(this, key, entry, removal);
-    undo.add(saved, saved.heldBytes);
+    const bytes = undo.hasOwnBudget ? saved.packedBytes : saved.heldBytes;
+    if (isDeleted && undo.hasOwnBudget) undo.waiveDeletion(key, bytes);
+    undo.shareKey(key);
+    undo.addPackable(saved, bytes);
   }
 
   /**

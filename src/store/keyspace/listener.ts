@@ -34,6 +34,8 @@ export type RemovalReason = (typeof REMOVAL_REASONS)[number];
 export type PreviousValue = StringValue | PackedEntry | null;
 
 export interface StoreListener {
+  /** Memory that the listener keeps for each change. Only if the store has `hasLocalBudgets`. */
+  bytesPerChange?(): number;
   /**
    * A string is about to change, or a key of any type to be removed. The next call of `changed` is for that
    * key. `reason` is null unless the key is removed, or has expired and is overwritten.

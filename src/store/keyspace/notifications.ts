@@ -1,8 +1,10 @@
 /** Reports key changes: immediately, or at the commit if the undo log is open. */
+import { meter } from '../base/meter.ts';
 import { keySlot } from '../slots/slot.ts';
 import type { Entry } from './entry.ts';
 import { isPacked } from './key-table.ts';
 import type { Changed, EventClass, PreviousValue, RemovalReason, StoreListener } from './listener.ts';
+import { callOf, type DeferredCall } from './packed-calls.ts';
 import type { Notification, UndoLog } from './undo-log.ts';
 import { Bytes } from '../types/bytes.ts';
 import type { CollectionType } from '../types/collection.ts';
@@ -35,7 +37,7 @@ export function reportPrevious(
     if (packed === null && leavesDatabase !== null && (reason === null || reason === 'deleted'))
       reportIfLock(audience, entry, leavesDatabase);
     if (reason === null) return;
-    if (undo.isOpen) undo.defer(new DeferredPrevious(audience, key, null, reason), 0);
+    if (undo.isOpen) undo.deferPackable(new DeferredPrevious(audience, key, null, reason), 0);
     else deliverPrevious(audience, key, null, reason);
     return;
   }
@@ -45,7 +47,7 @@ export function reportPrevious(
   if (!undo.isOpen) return deliverPrevious(audience, key, previous, reason);
   // The value from before the request is shared with the key's undo step, which was charged for it.
   const bytes = entry.version > undo.writeNumber ? stringCopyBytes(value.length) : 0;
-  undo.defer(new DeferredPrevious(audience, key, previous, reason), bytes);
+  undo.deferPackable(new DeferredPrevious(audience, key, previous, reason), bytes);
 }
 
 /** A released lock is empty when it is deleted, and a migration deletes only hidden ones. */
@@ -66,13 +68,31 @@ export function reportChange(
   entry: Entry | null | undefined,
   database: number,
 ): void {
-  if (!audience.undo.isOpen) return deliverChange(audience, key, entry, database);
+  const { undo, listener } = audience;
+  if (!undo.isOpen) return deliverChange(audience, key, entry, database);
+  const queued = listener?.bytesPerChange?.() ?? 0;
   const value = entry === null || entry === undefined ? entry : entry.value;
   if (value !== null && value !== undefined && !isString(value))
-    return audience.undo.defer(new DeferredChange(audience, key, entry, onlyType(value.type), database), 0);
+    return undo.deferPackable(
+      new DeferredChange(audience, key, entry, onlyType(value.type), database),
+      queued,
+    );
   // An off-heap value takes memory twice until the commit: in its cell, and as a copy in this notification.
   const bytes = Math.min(value?.length ?? 0, PACKED_STRING_BYTES_MAX);
-  audience.undo.defer(new DeferredChange(audience, key, entry, value, database), bytes);
+  meter.charge(bytes);
+  undo.deferPackable(new DeferredChange(audience, key, entry, value, database), queued);
+}
+
+/** Reports a change that only migrations and exports need to know of. */
+export function reportSilentChange(
+  { ownership, undo }: NotificationTargets,
+  key: string,
+  database: number,
+): void {
+  if (!undo.isOpen) return deliverSilentChange(ownership, key, database);
+  const change = new DeferredSilentChange(ownership, undo.shareKey(key), database);
+  if (undo.hasOwnBudget) undo.deferPackable(change, 0);
+  else if (ownership.tracksChanges) undo.whenApplied(change.deliver.bind(change));
 }
 
 const TYPES: { [Type in CollectionType]?: { readonly type: CollectionType } } = {};
@@ -92,7 +112,8 @@ export function reportEvent(
   key: string,
   database: number,
 ): void {
-  if (audience.undo.isOpen) audience.undo.defer(new DeferredEvent(audience, type, event, key, database), 0);
+  if (audience.undo.isOpen)
+    audience.undo.deferPackable(new DeferredEvent(audience, type, event, key, database), 0);
   else if (!audience.ownership.hides(key)) audience.listener?.event(type, event, key, database);
   else audience.ownership.withhold(key, database, event);
 }
@@ -130,13 +151,17 @@ class DeferredPrevious implements Notification {
     reason: RemovalReason | null,
   ) {
     this.#audience = audience;
-    this.#key = key;
+    this.#key = audience.undo.shareKey(key);
     this.#previous = previous;
     this.#reason = reason;
   }
 
   deliver(): void {
     deliverPrevious(this.#audience, this.#key, this.#previous, this.#reason);
+  }
+
+  toCall(): DeferredCall {
+    return callOf(deliverPrevious, this.#audience, this.#key, this.#previous, this.#reason);
   }
 }
 
@@ -156,7 +181,7 @@ class DeferredChange implements Notification {
     database: number,
   ) {
     this.#audience = audience;
-    this.#key = key;
+    this.#key = audience.undo.shareKey(key);
     this.value = value;
     this.createVersion = entry?.createVersion ?? 0;
     this.lease = entry?.lease ?? 0;
@@ -168,6 +193,56 @@ class DeferredChange implements Notification {
     const entry = value === null || value === undefined ? value : (this as Changed);
     deliverChange(this.#audience, this.#key, entry, this.#database);
   }
+
+  toCall(): DeferredCall {
+    const { value } = this;
+    return value === null || value === undefined
+      ? callOf(deliverChange, this.#audience, this.#key, value, this.#database)
+      : callOf(
+          deliverValue,
+          this.#audience,
+          this.#key,
+          value,
+          this.createVersion,
+          this.lease,
+          this.#database,
+        );
+  }
+}
+
+function deliverValue(
+  audience: NotificationTargets,
+  key: string,
+  value: Changed['value'],
+  createVersion: number,
+  lease: number,
+  database: number,
+): void {
+  deliverChange(audience, key, { value, createVersion, lease }, database);
+}
+
+class DeferredSilentChange implements Notification {
+  readonly #ownership: SlotOwnership;
+  readonly #key: string;
+  readonly #database: number;
+
+  constructor(ownership: SlotOwnership, key: string, database: number) {
+    this.#ownership = ownership;
+    this.#key = key;
+    this.#database = database;
+  }
+
+  deliver(): void {
+    deliverSilentChange(this.#ownership, this.#key, this.#database);
+  }
+
+  toCall(): DeferredCall {
+    return callOf(deliverSilentChange, this.#ownership, this.#key, this.#database);
+  }
+}
+
+function deliverSilentChange(ownership: SlotOwnership, key: string, database: number): void {
+  if (ownership.tracksChanges) ownership.keyChanged(key, database);
 }
 
 class DeferredEvent implements Notification {
@@ -181,11 +256,15 @@ class DeferredEvent implements Notification {
     this.#audience = audience;
     this.#type = type;
     this.#event = event;
-    this.#key = key;
+    this.#key = audience.undo.shareKey(key);
     this.#database = database;
   }
 
   deliver(): void {
     reportEvent(this.#audience, this.#type, this.#event, this.#key, this.#database);
+  }
+
+  toCall(): DeferredCall {
+    return callOf(reportEvent, this.#audience, this.#type, this.#event, this.#key, this.#database);
   }
 }

@@ -1,6 +1,8 @@
 /** The undo step for one key: see `undo-log.ts`. */
-import type { Value } from '../types/value.ts';
+import { collectionOf } from '../types/registry.ts';
+import { isString, PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
 import { type Entry, TimedEntry } from './entry.ts';
+import { callOf, type DeferredCall, type OldText } from './packed-calls.ts';
 import type { UndoStep } from './undo-log.ts';
 
 /** Estimated memory of a small collection, or of a copy-on-write fork of one. */
@@ -18,8 +20,11 @@ export function ownObjectBytes(value: Value): number {
 interface Owner {
   readonly size: number;
   readCopyBytes(value: Value): number;
-  putBack(saved: SavedKey): void;
+  oldText(key: string, text: string): OldText;
+  putBack(saved: KeyState): void;
 }
+
+export type KeyState = Omit<SavedKey, 'keyspace' | 'heldBytes' | 'packedBytes' | keyof UndoStep>;
 
 /**
  * The state of a key before a request changed it, with the counters of its keyspace. `value` is undefined if
@@ -61,7 +66,66 @@ export class SavedKey implements UndoStep {
       : ownObjectBytes(this.value) + this.keyspace.readCopyBytes(this.value);
   }
 
+  /** Like `heldBytes`, once the step is packed. A packed collection then needs no objects. */
+  get packedBytes(): number {
+    const { value = '' } = this;
+    if (isString(value) || value.pack === undefined) return this.heldBytes;
+    const saved = savedBytesOf(value);
+    return saved === 0 ? this.heldBytes : value.bytes - saved;
+  }
+
   undo(): void {
     this.keyspace.putBack(this);
   }
+
+  toCall(): DeferredCall {
+    const { keyspace, key, value, times } = this;
+    const packed = value === undefined || isString(value) ? null : value.pack?.();
+    const isShort = typeof value === 'string' && value.length <= PACKED_STRING_BYTES_MAX;
+    const text = isShort ? value : packed?.elements.toString();
+    return callOf(
+      putBack,
+      keyspace,
+      key,
+      text === undefined ? value : keyspace.oldText(key, text),
+      packed?.kind ?? null,
+      packed?.isLarge ?? false,
+      packed?.size ?? 0,
+      packed?.characters ?? 0,
+      this.expiresAt,
+      this.version,
+      this.createVersion,
+      this.lease,
+      this.usage,
+      times?.createdAt ?? null,
+      times?.updatedAt ?? 0,
+      this.size,
+      this.removal,
+    );
+  }
+}
+
+/** Unless `kind` is null, `held` and the next four arguments are a `PackedValue`. */
+function putBack(
+  keyspace: Owner,
+  key: string,
+  held: Value | undefined,
+  kind: number | null,
+  isLarge: boolean,
+  count: number,
+  characters: number,
+  expiresAt: number,
+  version: number,
+  createVersion: number,
+  lease: number,
+  usage: number,
+  createdAt: number | null,
+  updatedAt: number,
+  size: number,
+  removal: number,
+): void {
+  const value =
+    kind === null ? held : collectionOf({ kind, isLarge, size: count, characters, elements: held as string });
+  const times = createdAt === null ? null : { createdAt, updatedAt };
+  keyspace.putBack({ key, value, expiresAt, version, createVersion, lease, usage, times, size, removal });
 }

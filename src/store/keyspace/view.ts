@@ -12,7 +12,7 @@ import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
 import { isPacked, type KeyTable } from './key-table.ts';
 import type { Keyspace, View } from './keyspace.ts';
-import { forkOf } from '../types/value.ts';
+import { forkOf, isString } from '../types/value.ts';
 import type { Databases } from './databases.ts';
 
 /** The state of a key when the view was created. */
@@ -190,6 +190,13 @@ class DatabaseView implements View {
 
   beforeClear(): void {
     if (!this.#isCleared) this.heldBytes += this.#keyspace.bytes;
+  }
+
+  /** Returns the key's image if it is a string, or the elements of a packed collection. */
+  textOf(key: string): string | undefined {
+    const value = this.#old?.get(key, fnv1a(key))?.value;
+    if (value === undefined || typeof value === 'string') return value;
+    return isString(value) ? undefined : value.pack?.()?.elements.toString();
   }
 
   afterUndo(): void {

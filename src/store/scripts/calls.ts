@@ -8,6 +8,7 @@ import {
   commandInFormat,
   type DataCommand,
   NAME_MAX,
+  hasOnlyRemoved,
   needsMemory,
   runCommand,
   elementsAddedBy,
@@ -291,7 +292,9 @@ export class ScriptCalls implements ScriptHost {
       this.#full = !command.flags.includes('write') && this.#context.format >= FORMAT_OF.dataLimits;
     if (command.feeds !== undefined) this.addedElements += elementsAddedBy(command, args);
     this.#context.extraSteps = 0;
-    const { left, steps } = meter;
+    const { left, undoLeft, steps } = meter;
+    // What a read allocates is garbage before the undo log grows again.
+    if (!command.write && undoLeft > 0) meter.left += undoLeft;
     meter.work(commandSteps(args));
     // The store may retain the arguments, which are copies made from the interpreter's memory.
     for (let at = 1; at < args.length; at++) meter.charge(stringBytes((args[at] ?? '').length));
@@ -309,6 +312,8 @@ export class ScriptCalls implements ScriptHost {
       meter.requireData(databases.bytes);
       if (parsed > 0) this.#jsonBytes = Math.max(0, this.#jsonBytes + databases.bytes - before);
       this.#callSteps += Math.max(0, databases.bytes - before) / BYTES_PER_STEP;
+      if (databases.undo.hasOwnBudget && hasOnlyRemoved(command, databases.bytes - before))
+        meter.refund(left, undoLeft);
     }
     // Refund the memory that a read command was charged: all of it becomes garbage once the script has the
     // reply.
