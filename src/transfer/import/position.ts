@@ -13,15 +13,17 @@ export interface StreamPosition {
   readonly done: number;
   /** The offset after the last command that has changed data. */
   readonly lastWrite: number;
+  /** See `InexactScores.text`. */
+  readonly inexact: string;
 }
 
-export function formatPosition({ id, offset, database, done, lastWrite }: StreamPosition): string {
-  return `${id}:${offset}:${database}:${done}${lastWrite === offset ? '' : `:${lastWrite}`}`;
+export function formatPosition({ id, offset, database, done, lastWrite, inexact }: StreamPosition): string {
+  return `${id}:${offset}:${database}:${done}${lastWrite === offset ? '' : `:${lastWrite}`}${inexact}`;
 }
 
 export function parsePosition(text: string | undefined): StreamPosition | null {
-  const [, id, offset, database, done, lastWrite = offset] =
-    /^(\w+):(\d+):(\d+):(\d+)(?::(\d+))?$/.exec(text ?? '') ?? [];
+  const [, id, offset, database, done, lastWrite = offset, inexact = ''] =
+    /^(\w+):(\d+):(\d+):(\d+)(?::(\d+))?( .*)?$/.exec(text ?? '') ?? [];
   return id === undefined
     ? null
     : {
@@ -30,5 +32,6 @@ export function parsePosition(text: string | undefined): StreamPosition | null {
         database: Number(database),
         done: Number(done),
         lastWrite: Number(lastWrite),
+        inexact,
       };
 }

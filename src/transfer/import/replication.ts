@@ -18,6 +18,7 @@ import { failureOf, loginOf } from '../redis/node.ts';
 import { HELLO_CHANNEL } from '../redis/sentinel.ts';
 import { Interrupted } from '../state-machine.ts';
 import type { Copy, ImportAttempt } from './copy.ts';
+import { InexactScores } from './inexact-scores.ts';
 import { observe, type ObservedSource } from './lineage.ts';
 import { COPYING, formatPosition, parsePosition, type StreamPosition } from './position.ts';
 
@@ -42,18 +43,27 @@ class Offset implements Position {
   readonly #offset: number;
   readonly #database: number;
   readonly #lastWrite: number;
+  readonly #inexact: string;
 
-  constructor(replica: Replica, offset: number, database: number, lastWrite: number) {
+  constructor(replica: Replica, offset: number, database: number, lastWrite: number, inexact = '') {
     this.#replica = replica;
     this.#offset = offset;
     this.#database = database;
     this.#lastWrite = lastWrite;
+    this.#inexact = inexact;
   }
 
   /** After a partial resynchronization, the new id also stands for the earlier offsets. */
   textAfter(done: number): string {
     const [offset, database, lastWrite] = [this.#offset, this.#database, this.#lastWrite];
-    return formatPosition({ id: this.#replica.id, offset, database, done, lastWrite });
+    return formatPosition({
+      id: this.#replica.id,
+      offset,
+      database,
+      done,
+      lastWrite,
+      inexact: this.#inexact,
+    });
   }
 
   /** Acknowledges at once, because a client of Redis may be in WAIT. */
@@ -252,14 +262,30 @@ async function applyStream(
   copyLibraries: (() => Promise<void>) | null,
 ): Promise<void> {
   const { replica } = link;
-  const afterSnapshot = { id: '', offset: replica.start, database: 0, done: 0, lastWrite: replica.start };
+  const afterSnapshot = {
+    id: '',
+    offset: replica.start,
+    database: 0,
+    done: 0,
+    lastWrite: replica.start,
+    inexact: '',
+  };
   const start = replica.snapshot === null ? (link.from ?? afterSnapshot) : afterSnapshot;
   let { id, offset, database, lastWrite } = start;
   const batches = new Batches(
     attempt,
     link.name,
-    new Offset(replica, offset, database, lastWrite),
+    new Offset(replica, offset, database, lastWrite, start.inexact),
     start.done,
+  );
+  const scores = new InexactScores(
+    {
+      replica,
+      login: loginOf(attempt.redis.target),
+      warn: (warning) => attempt.reporter.warn(warning),
+      signal: attempt.signal,
+    },
+    start.inexact,
   );
   const parser = new RequestParser(Infinity);
   let isInTransaction = false;
@@ -281,14 +307,16 @@ async function applyStream(
         if (!name.startsWith('FLUSH')) throw new CommandError(RESHARDED);
         throw new Interrupted('one primary of the Redis Cluster was flushed');
       } else if (isForCluster(name, args)) batches.add(args, database);
+      scores.observe(name, args, database);
+      if (!isInTransaction && !scores.isEmpty) await scores.correct(offset, batches);
       isCatchingUp &&= isInTransaction;
-      if (!isInTransaction) batches.reach(new Offset(replica, offset, database, lastWrite));
+      if (!isInTransaction) batches.reach(new Offset(replica, offset, database, lastWrite, scores.text));
       if (batches.isFull) await batches.flush(false);
     }
     if (parser.error !== null)
       throw new CommandError(`the stream of Redis is invalid at offset ${offset}: ${parser.error}`);
     if (id !== replica.id && !isInTransaction && !isCatchingUp)
-      batches.reach(new Offset(replica, offset, database, lastWrite));
+      batches.reach(new Offset(replica, offset, database, lastWrite, scores.text));
     id = replica.id;
     if (replica.stream.isEmpty) await batches.flush(true);
   }
