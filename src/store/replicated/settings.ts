@@ -110,7 +110,7 @@ export const FORMAT_8_STEP_LIMIT_DEFAULT = 500_000_000;
 export const FORMAT_8_STEP_LIMIT_MAX = 2_000_000_000;
 
 /**
- * Limits the steps that a script takes outside its commands and its reply. Those steps are up to ten times
+ * Limits the steps that a script takes outside of its commands. Those steps are up to ten times
  * slower on a large Lua heap, and a script that moves much data needs few of them. So this limit ends an
  * endless loop early, where a `script-step-limit` that low would also stop such a script.
  */

@@ -14,6 +14,7 @@ function limited(): Harness {
 
 test.each([
   'while true do end',
+  'local t = {} for i = 1, 60 do t = { t, t } end return t',
   'while true do cjson.encode({ 1.5, 2.5 }) end',
   "while true do redis.call('GET', 'a') for i = 1, 100 do end end",
   "pcall(redis.call, 'NONE') pcall(redis.call) while true do end",
@@ -25,13 +26,13 @@ test.each([
   expect(String(harness.run('EVAL_RO', loop, '0'))).toMatch(STOPPED);
 });
 
-test('commands, their arguments and replies, and the result do not count', () => {
+test('commands, their arguments and their replies do not count', () => {
   const harness = limited();
   const value = 'x'.repeat(4_000_000);
   harness.run('SET', 'a', value);
   const move = `local value = redis.call('GET', 'a') redis.call('SET', 'b', value)
-    for i = 1, 1000 do redis.call('INCR', 'c') end return value`;
-  expect(harness.run('EVAL', move, '0') === value).toBe(true);
+    for i = 1, 1000 do redis.call('INCR', 'c') end return #value`;
+  expect(harness.run('EVAL', move, '0')).toBe(value.length);
 });
 
 test('each script has the whole limit, and 0 turns it off', () => {

@@ -158,7 +158,6 @@ class ScriptEngine {
     try {
       meter.work(RUN_STEPS + image.heap.length / COPIED_PER_STEP);
       const ended = call(lua, state);
-      lua.pauseComputing();
       // Moves the result to the stack position that it has in Redis, so that the Lua stack overflows at the
       // same depth.
       api.lua_replace(state, PLACE.handler + 1);

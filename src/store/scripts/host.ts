@@ -43,7 +43,7 @@ export interface ScriptHost {
   protocol: 2 | 3;
   readonly random: RedisRandom;
   readonly stepLimit: number;
-  /** The limit of the steps outside commands and the reply; 0 for none. */
+  /** The limit of the steps outside of commands; 0 for none. */
   readonly computeLimit: number;
   /** Set by the engine if a limit has stopped the script. */
   stop: RequestStopped | null;

@@ -318,7 +318,7 @@ export class Lua {
     this.#computeEnd = this.fuel - steps;
   }
 
-  /** Call before work that runs no Lua code: a command, or the conversion of the script's result. */
+  /** Call before a command, including the conversion of its arguments and its reply. */
   pauseComputing(): void {
     if (this.#computeEnd > 0) this.#pausedAt = this.fuel;
   }
