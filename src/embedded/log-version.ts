@@ -14,7 +14,7 @@ import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { EVAL_SCRIPTS_MAX } from '../store/replicated/eval-scripts.ts';
 import { cachedScript, cachedScriptCount } from '../store/scripts/cache.ts';
 import { sha1OfScript } from '../store/scripts/sha1.ts';
-import { functionIndex } from '../store/scripts/function-index.ts';
+import { sourceOf } from '../store/scripts/source.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { dataCommands } from '../store/table.ts';
 
@@ -90,7 +90,7 @@ export function versionFor(machine: StateMachine, command: DataCommand, args: re
   if (format >= FORMAT_MAX) return format;
   if (command.name === 'eval' && overfillsCache(machine, args[1] ?? '')) return FORMAT_OF.scriptEviction;
   if (command.runsScripts === true) {
-    const source = sourceOf(machine, command, args[1] ?? '') ?? '';
+    const source = sourceOf(machine.replicated, command, args[1] ?? '') ?? '';
     if (CODE_OF_VERSION_13.test(source)) return Math.max(format, FORMAT_OF.distinctTimes);
     return format >= VERSION_OF_ALL_COMMANDS ? format : Math.max(format, versionOfScript(source, args));
   }
@@ -123,19 +123,6 @@ function versionOfWord(word: string, words: ReadonlySet<string>): number {
   if (WORD_OF_VERSION_8.test(word)) return FORMAT_OF.redis8;
   const hasNewOption = NEW_OPTIONS.get(word)?.some((option) => words.has(option)) ?? false;
   return Math.max(versionOfCommand(word), hasNewOption ? FORMAT_OF.newerCommands : FORMAT_OF_ALL);
-}
-
-function sourceOf(
-  { meta, replicated }: StateMachine,
-  { name }: DataCommand,
-  first: string,
-): string | undefined {
-  if (name.startsWith('evalsha')) {
-    const sha = first.toLowerCase();
-    return cachedScript(replicated, sha) ?? replicated.evalScripts.pending.get(sha);
-  }
-  if (name.startsWith('fcall')) return functionIndex(meta).functions.get(first.toLowerCase())?.library.code;
-  return first;
 }
 
 function versionOfCommand(name: string): number {

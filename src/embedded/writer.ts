@@ -10,6 +10,7 @@ import { type Call, type DataCommand, keysOf, needsMemory } from '../store/comma
 import { takeScriptUses } from '../store/commands/scripts.ts';
 import { FORMAT_OF, FORMAT_OF_ALL } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
+import { NO_SUBSCRIBERS } from '../store/replicated/subscriber-table.ts';
 import { noReply } from '../store/reply.ts';
 import { callOf, dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
@@ -272,7 +273,7 @@ export class Writer {
     if (!this.#dryRunPassed) this.#makeRoomToRun(command, args);
     const version = versionFor(machine, command, args);
     if (version > machine.format) this.#nextEntry(machine.time, version);
-    if (command.runsScripts === true && machine.format >= FORMAT_OF.distinctTimes) this.#advanceScriptClock();
+    if (command.runsScripts === true && machine.format >= FORMAT_OF.distinctTimes) this.#prepareScript();
     if (!this.#executeWithinBudget(command, args, reply)) return;
     // The write has completed, so no step limit may stop its replay.
     journal?.batch.liftStepLimit();
@@ -283,11 +284,15 @@ export class Writer {
     notifier.wrote();
   }
 
-  #advanceScriptClock(): void {
+  #prepareScript(): void {
     const { machine, journal } = this.#parts;
     const microseconds = machine.microseconds();
     machine.advanceClock(microseconds);
     journal?.batch.addClock(microseconds);
+    // A snapshot of a node can contain its subscribers.
+    if (machine.replicated.subscribers.size === 0) return;
+    machine.updateSubscribers(NO_SUBSCRIBERS);
+    journal?.batch.addSubscribers(NO_SUBSCRIBERS);
   }
 
   /** Returns false if the command was stopped. It has then changed nothing, so it is not logged. */

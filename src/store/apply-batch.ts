@@ -6,13 +6,14 @@
 import type { Allowance } from './budget.ts';
 import type { Call, DataCommand, Watch } from './command.ts';
 import { withOneDatabase } from './commands/databases.ts';
-import type { ChannelReceivers, Wait } from './context.ts';
+import type { ChannelReceivers, SubscriberSource, Wait } from './context.ts';
 import { decodeBatch, type Operation } from './encoding/batch.ts';
 import { keepsReply, loggedCommand } from './encoding/logged.ts';
 import { FORMAT_OF } from './entry-format.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import type { Once } from './replicated/exactly-once.ts';
+import type { SubscriberUpdate } from './replicated/subscriber-table.ts';
 import type { WaitingCall } from './waiting-calls.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import { type LoggedRequest, type RequestFilter, SKIPPED } from './skipping.ts';
@@ -52,12 +53,19 @@ export interface TicketHolder {
   runTicket(ticket: string, call: Call): boolean;
 }
 
-/** Counts the subscribers of the channels that the scripts of the leader's next entry may publish to. */
-export interface ReceiverCounter {
-  readonly hasSubscribers: boolean;
-  add(call: Call): void;
-  /** Returns the counts for the calls that were added, or null if all are 0, and starts the next entry. */
-  take(): ChannelReceivers | null;
+/** An operation that gives the scripts of its entry the numbers of subscribers. */
+export type CountOperation = Extract<Operation, { kind: 'receivers' | 'subscribers' }>;
+
+/** Counts subscribers for scripts. */
+export interface ReceiverCounter extends SubscriberSource {
+  /** Whether the next entry needs no operation, whichever scripts it has. */
+  isCurrent(format: number): boolean;
+  /** Call for each script of the leader's next entry that all nodes run. */
+  add(script: Call): void;
+  /** Returns the operations for those scripts, and starts the next entry. `dataLimit`: in bytes. */
+  take(format: number, dataLimit: number): CountOperation[];
+  /** Call if operations may not reach the log, or another leader may write some. */
+  forget(): void;
 }
 
 /** The methods of `StateMachine` that are needed to apply a log entry. */
@@ -69,6 +77,7 @@ interface EntryTarget {
   beginEntry(index: number, time: number, format: number): void;
   endEntry(): void;
   liftStepLimit(): void;
+  updateSubscribers(update: SubscriberUpdate): void;
   advanceClock(microseconds: number): void;
   execute(command: DataCommand, args: Call['args'], reply: ReplyWriter, database: number): void;
   executeOrWait(command: DataCommand, args: Call['args'], reply: ReplyWriter, database: number): Wait | null;
@@ -138,6 +147,7 @@ export function applyOperations(
     else if (run.kind === 'databases') store.databases.count = run.count;
     else if (run.kind === 'ticket') ticket = run.ticket;
     else if (run.kind === 'receivers') store.receivers = run.counts;
+    else if (run.kind === 'subscribers') store.updateSubscribers(run);
     else if (run.kind === 'clock') store.advanceClock(run.microseconds);
     else if (run.kind === 'skip') continue;
     else {

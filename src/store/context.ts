@@ -6,6 +6,7 @@ import type { DenialReason, EventClass } from './keyspace/listener.ts';
 import { type DataLimits, type MemoryState, memoryStateOf, NO_DATA_LIMITS } from './replicated/memory.ts';
 import type { MetaTable } from './replicated/meta.ts';
 import { namesOverwrites, NOTIFY_SETTING } from './replicated/settings.ts';
+import type { Space } from './replicated/subscriber-table.ts';
 import { ScriptBudget } from './script-budget.ts';
 import { CountedSketches } from './types/hyperloglog.ts';
 import { MICROSECONDS_PER_MS } from './base/microsecond-clock.ts';
@@ -45,6 +46,12 @@ export interface Wait {
 export interface Receivers {
   readonly plain: number;
   readonly sharded: number;
+  /** The part of `plain` that has subscribed to the channel itself, not to a pattern. */
+  readonly direct: number;
+}
+
+export interface SubscriberSource {
+  count(space: Space, name: string): number;
 }
 
 export type ChannelReceivers = ReadonlyMap<string, Receivers>;
@@ -78,8 +85,10 @@ export interface Context extends StateView {
   readonly isLocalRead?: boolean;
   /** Those of the entry. Missing in the commands of a script. */
   readonly dataLimits?: DataLimits;
-  /** The counts that the entry carries for its scripts. */
+  /** The counts for the keys and arguments of the entry's scripts, if the `SubscriberTable` is outdated. */
   readonly receivers?: ChannelReceivers | null;
+  /** The counts that this node knows now, for a read that only it runs. */
+  readonly localSubscribers?: SubscriberSource | null;
   /** Whether a script has called the command. */
   readonly isInScript?: true;
   /**
@@ -108,6 +117,8 @@ export interface Context extends StateView {
   denied(user: string, reason: DenialReason, object: string): void;
   /** Publishes a message, and replies with the number of receivers, which differs between nodes. */
   publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void;
+  /** Only in a script. Returns null if the number is not known. */
+  countSubscribers?(space: Space, name: string): number | null;
   /**
    * Reports that a blocking command has nothing to return yet and has consumed nothing. If this returns true,
    * the client blocks and the command must not write a reply. If false, the command must reply immediately
@@ -132,6 +143,7 @@ export class StoreContext extends StateView implements Context {
   isLocalRead = false;
   dataLimits: DataLimits = NO_DATA_LIMITS;
   receivers: ChannelReceivers | null = null;
+  localSubscribers: SubscriberSource | null = null;
   /** Set for a read that has no place in an entry. */
   localClock: LocalClock | null = null;
   /** Whether the running command may block its client, and what the client then waits for. */

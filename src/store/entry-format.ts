@@ -151,6 +151,8 @@ export const FORMAT_OF = {
   computeLimit: 13,
   /** Deleting a key costs a request no memory, and the undo log has a budget of its own. */
   freeDeletions: 13,
+  /** Scripts can count the subscribers of any channel. */
+  subscriberTable: 13,
 } as const;
 
 /** Newest format that this release reads. */

@@ -7,6 +7,7 @@ import { Leases } from './replicated/leases.ts';
 import { Meta } from './replicated/meta.ts';
 import { recentRemovals } from './replicated/recent-removals.ts';
 import { ScriptClock } from './replicated/script-clock.ts';
+import { SubscriberTable } from './replicated/subscriber-table.ts';
 import { Shard } from './shard/shard.ts';
 import type { Transfer } from './shard/transfer.ts';
 import type { TransactionTable } from './transactions/table.ts';
@@ -28,6 +29,7 @@ const KINDS = {
   evalScripts: (): EvalScripts => new EvalScripts(),
   recentRemovals: ({ databases }: Host): StateKind => recentRemovals(databases.removalHistory),
   scriptClock: (): ScriptClock => new ScriptClock(),
+  subscribers: (): SubscriberTable => new SubscriberTable(),
 };
 
 type KindName = keyof typeof KINDS;

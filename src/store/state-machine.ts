@@ -44,6 +44,7 @@ import {
   IMPORT_TIME,
   type LocalClock,
   type StoreContext,
+  type SubscriberSource,
   type Wait,
 } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
@@ -56,6 +57,7 @@ import { MICROSECONDS_PER_MS } from './base/microsecond-clock.ts';
 import { type WaitingCall, WaitingCalls } from './waiting-calls.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, timeOfKey } from './replicated/exactly-once.ts';
 import { NO_DATA_LIMITS } from './replicated/memory.ts';
+import type { SubscriberUpdate } from './replicated/subscriber-table.ts';
 import { unmetPrecondition } from './preconditions.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import type { RequestFilter } from './skipping.ts';
@@ -84,12 +86,13 @@ const PARTS_EXPIRED_MAX = 2000;
  */
 const SCRIPT_READS_MS = 1000;
 
+const WITHOUT_CLIENTS: SubscriberSource = { count: () => 0 };
 const UNOBSERVED: CallObserver = { starts: () => {}, ran: () => {} };
 
 /** Runs entries and reads. {@link StoreState} holds the data that they work on. */
 export class StateMachine extends StoreState {
   ticketHolder: TicketHolder | null = null;
-  /** Set by the client port, for the write batcher. Applying an entry never calls it. */
+  /** Set by the client port, for the write batcher and for reads. Applying an entry never calls it. */
   receiverCounter: ReceiverCounter | null = null;
   /** Set by the process that hosts the store. Applying an entry never calls it. */
   localClock: LocalClock | null = null;
@@ -174,9 +177,15 @@ export class StateMachine extends StoreState {
     this.writes.dataLimits = (format >= FORMAT_OF.dataLimits ? allowance?.limits : null) ?? NO_DATA_LIMITS;
   }
 
-  /** Sets what PUBLISH replies to the next scripts of the open entry. */
+  /**
+   * Sets the counts that the next scripts of the open entry get instead of those in the `SubscriberTable`.
+   */
   set receivers(counts: ChannelReceivers | null) {
-    this.writes.receivers = counts;
+    this.writes.receivers = this.reads.receivers = counts;
+  }
+
+  updateSubscribers(update: SubscriberUpdate): void {
+    this.replicated.subscribers.update(update, this.databases);
   }
 
   /** Advances TIME for the next request of the open entry, to at least `microseconds`. */
@@ -788,6 +797,7 @@ export class StateMachine extends StoreState {
   ): void {
     this.reads.keyspace = this.databases.at(database);
     this.reads.isLocalRead = !this.#runsOnAllNodes;
+    this.reads.localSubscribers = this.#runsOnAllNodes ? null : (this.receiverCounter ?? WITHOUT_CLIENTS);
     this.reads.localClock = this.entry === 0 || this.#isBesideEntry ? this.localClock : null;
     this.reads.scripts = this.#runsOnAllNodes ? this.writes.scripts : this.#scriptReads;
     // Reads on followers use the node's clock, which can be set back.

@@ -58,15 +58,14 @@ import type { CommandFinder } from './scripts/calls.ts';
 import { comparisonCommands } from './commands/comparisons.ts';
 import { streamDeletionCommands } from './commands/stream-deletions.ts';
 import { streamProducerCommands } from './commands/stream-producers.ts';
-import { scriptOnlyCalls } from './commands/script-waits.ts';
+import { pubsubCalls, scriptOnlyCallOf, waitCalls } from './commands/script-only.ts';
 
 /** Finds commands that scripts may call. Used only while a script runs: the tables below exist by then. */
 const finder: CommandFinder = {
   find(args, format) {
-    const command = dataCommandOf(args) ?? pureCalls.get((args[0] ?? '').toLowerCase());
-    if (command !== undefined)
-      return isKnownAt(command, format) ? command : withOneDatabase.get(command.name);
-    return format >= FORMAT_OF.redis8 ? scriptOnlyCalls.get((args[0] ?? '').toLowerCase()) : undefined;
+    const command =
+      dataCommandOf(args) ?? pureCalls.get((args[0] ?? '').toLowerCase()) ?? scriptOnlyCallOf(args);
+    return command === undefined || isKnownAt(command, format) ? command : withOneDatabase.get(command.name);
   },
   isContainer: (name, format) => format >= (containers.get(name) ?? Infinity),
   permissionsOf: (user, rules) => permissions.of(user, rules),
@@ -74,7 +73,8 @@ const finder: CommandFinder = {
 const permissions = new ScriptPermissions(() => [
   ...dataCommands.values(),
   ...pureCalls.values(),
-  ...scriptOnlyCalls.values(),
+  ...waitCalls,
+  { ...containerOf('pubsub'), subcommands: pubsubCalls },
   ...Array.from(containers.keys(), (name) => containerOf(name)),
 ]);
 

@@ -247,6 +247,7 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
       'ERR Error compiling script (new function): the code was stopped',
       'ERR Error registering functions: ERR the code was stopped',
       'ERR Error registering functions: ERR FUNCTION LOAD timeout',
+      'ERR this script can count subscribers only for its keys and arguments',
       'ERR all libraries together may have {n} bytes',
       'ERR the pattern takes more than {n} comparisons',
       'ERR the polygon has {n} vertices, and {n} are allowed',

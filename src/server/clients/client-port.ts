@@ -195,7 +195,12 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       options.countPeers,
       systemClock,
     );
-    engine.store.receiverCounter = new ScriptReceivers(this.subscriptions, remoteCounts);
+    engine.store.receiverCounter = new ScriptReceivers(
+      this.subscriptions,
+      remoteCounts,
+      this.subscriberCounts.tableUpdates,
+      engine.store,
+    );
     this.shards = options.shards ?? null;
     if (this.shards !== null) this.shards.clients = this;
     this.tracking = new Tracking(engine.events, this.connections, this.memory);

@@ -4,12 +4,12 @@ import { Harness } from '../../store/testing/harness.ts';
 import { dataContainers } from './data-containers.ts';
 import { commandTable } from './table.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
-import { scriptOnlyCalls } from '../../store/commands/script-waits.ts';
+import { scriptOnlyCallOf } from '../../store/commands/script-only.ts';
 
 const own = [...new Set(commandTable.values())].filter(
   (command) =>
     (command.kind === 'local' || command.kind === 'transaction') &&
-    !scriptOnlyCalls.has(command.name) &&
+    scriptOnlyCallOf([command.name]) === undefined &&
     !dataContainers.some(({ name }) => name === command.name),
 );
 

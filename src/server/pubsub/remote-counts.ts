@@ -24,6 +24,8 @@ interface Sender {
 }
 
 export class RemoteCounts {
+  /** Called when the number of subscribers of a name changes. */
+  onChanged: ((space: Space, name: string) => void) | null = null;
   readonly #memory: CountMemory;
   readonly #logger: Pick<Logger, 'warn'>;
   readonly #senders = new Map<string, Sender>();
@@ -120,6 +122,7 @@ export class RemoteCounts {
     this.#bytes += bytes;
     this.#memory.countState(bytes);
     const addedNames = add(this.#totals[space], name, change);
+    if (change !== 0) this.onChanged?.(space, name);
     if (space !== 'patterns') return;
     if (addedNames > 0) this.#patterns.add(literalPrefixOf(name), name);
     if (addedNames < 0) this.#patterns.delete(literalPrefixOf(name), name);

@@ -6,9 +6,9 @@
  * Reporting only to the leader would take fewer RPCs, but a new leader would start without counts, and PUBSUB
  * could not reply immediately, as it must in a transaction.
  *
- * The counts are not in the log, so they cost no disk write and need no majority. Nor may they affect the
+ * The reports are not in the log, so they cost no disk write and need no majority. Nor may they affect the
  * replicated state: replies with them are not stored for retries, and scripts see only those that the leader
- * has copied into their entry (`script-receivers.ts`).
+ * has copied into the log (`script-receivers.ts`).
  *
  * A peer that is dead, frozen or cut off delays SUBSCRIBE and UNSUBSCRIBE once, by up to 1 s. When it
  * returns, the counts are complete again within about 3 s.
@@ -18,9 +18,11 @@ import { type CountPeers, TICK_MS } from './count-report.ts';
 import { CountSender } from './count-sender.ts';
 import type { RemoteCounts } from './remote-counts.ts';
 import type { Space, SubscriptionView, Subscriptions } from './subscriptions.ts';
+import { TableUpdates } from './table-updates.ts';
 
 export class SubscriberCounts implements SubscriptionView {
   readonly remote: RemoteCounts;
+  readonly tableUpdates: TableUpdates = new TableUpdates(this);
   readonly #local: Subscriptions;
   readonly #peers: CountPeers;
   readonly #senders = new Map<string, CountSender>();
@@ -32,7 +34,9 @@ export class SubscriberCounts implements SubscriptionView {
     this.#peers = peers;
     // For changes that no client waits for, such as those of a closed connection.
     const flushSoon = coalesced(clock, () => this.#senders.forEach((sender) => void sender.flush()));
+    remote.onChanged = (space, name) => this.tableUpdates.onChanged(space, name);
     local.onChanged = (space, name) => {
+      this.tableUpdates.onChanged(space, name);
       for (const sender of this.#senders.values()) sender.onChanged(space, name);
       if (this.#senders.size > 0) flushSoon();
     };

@@ -15,11 +15,10 @@ import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
 import { TombstoneMap } from '../../store/base/tombstone-map.ts';
 import type { EventClass } from '../../store/keyspace/listener.ts';
 import { ALL_EVENTS } from '../../store/replicated/settings.ts';
+import { type Space, SPACES } from '../../store/replicated/subscriber-table.ts';
 import type { Push } from '../resp/push.ts';
 
-/** Channels, patterns and shard channels are three separate namespaces. */
-export const SPACES = ['channels', 'patterns', 'shards'] as const;
-export type Space = (typeof SPACES)[number];
+export { type Space, SPACES };
 
 /** What PUBSUB reports, about one node or several. */
 export type SubscriptionView = Pick<Subscriptions, 'names' | 'count' | 'patterns'>;

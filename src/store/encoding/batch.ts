@@ -20,8 +20,9 @@
  * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
  * unlimited  (kind 11)                            the requests after it have passed a dry run: no step limit
  * ticket     (kind 12) := string                  the next operation serves this blocked client of a follower
- * receivers  (kind 13) := count  { channel  plain  sharded }*     what PUBLISH and SPUBLISH reply to the scripts after it
+ * receivers  (kind 13) := count  { channel  plain  sharded  [direct] }*   the only counts that the scripts after it get
  * clock      (kind 14) := microseconds            advances TIME for the next request, see `script-clock.ts`
+ * subscribers (kind 15) := isComplete  count  { space  name  count }*   see `subscriber-table.ts`
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -43,7 +44,7 @@
  * | 10 | `since` (0: none), the horizon of idempotency keys; charges ignore how a value is stored |
  * | 11 | kind 12; `full` and `exhausted`; flag 4 of kind 4 |
  * | 12 | kind 13; watches of missing keys are exact; scripts get more memory |
- * | 13 | kind 14; each script has its own time |
+ * | 13 | kinds 14 and 15; `direct`; each script has its own time |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -62,6 +63,12 @@ import { withoutOwner } from '../commands/on-behalf.ts';
 import { rejectedCommand } from '../commands/pure.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { NO_DATA_LIMITS } from '../replicated/memory.ts';
+import {
+  readCount,
+  type SubscriberCount,
+  type SubscriberUpdate,
+  writeCount,
+} from '../replicated/subscriber-table.ts';
 import { keepsReply } from './logged.ts';
 import { CompressedString } from '../types/compressed-string.ts';
 import { selectedCommand } from '../commands/databases.ts';
@@ -83,6 +90,7 @@ const KIND = {
   ticket: 12,
   receivers: 13,
   clock: 14,
+  subscribers: 15,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40, needsTtl: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -123,6 +131,7 @@ export type Operation =
   | { readonly kind: 'ticket'; readonly ticket: string }
   | { readonly kind: 'receivers'; readonly counts: ChannelReceivers }
   | { readonly kind: 'clock'; readonly microseconds: number }
+  | ({ readonly kind: 'subscribers' } & SubscriberUpdate)
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -256,11 +265,22 @@ export class BatchEncoder {
   addReceivers(counts: ChannelReceivers): void {
     invariant(this.format >= FORMAT_OF.scriptReceivers, 'the format of this entry is too old for receivers');
     this.#addNumber(KIND.receivers, counts.size);
-    for (const [channel, { plain, sharded }] of counts) {
+    for (const [channel, { plain, sharded, direct }] of counts) {
       this.#writer.string(channel);
       this.#writer.varint(plain);
       this.#writer.varint(sharded);
+      if (this.format >= FORMAT_OF.subscriberTable) this.#writer.varint(direct);
     }
+  }
+
+  addSubscribers({ isComplete, counts }: SubscriberUpdate): void {
+    invariant(
+      this.format >= FORMAT_OF.subscriberTable,
+      'the format of this entry is too old for subscribers',
+    );
+    this.#addNumber(KIND.subscribers, Number(isComplete));
+    this.#writer.varint(counts.length);
+    for (const count of counts) writeCount(this.#writer, count);
   }
 
   addClock(microseconds: number): void {
@@ -445,7 +465,15 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
       return { kind: 'ticket', ticket: reader.string('a ticket') };
     case KIND.receivers:
       if (head !== KIND.receivers || format < FORMAT_OF.scriptReceivers) break;
-      return { kind: 'receivers', counts: readReceivers(reader) };
+      return { kind: 'receivers', counts: readReceivers(reader, format) };
+    case KIND.subscribers: {
+      if (head !== KIND.subscribers || format < FORMAT_OF.subscriberTable) break;
+      const isComplete = reader.varint('a flag') !== 0;
+      const counts: SubscriberCount[] = [];
+      for (let left = reader.count('the number of channels', 3); left > 0; left--)
+        counts.push(readCount(reader));
+      return { kind: 'subscribers', isComplete, counts };
+    }
     case KIND.clock:
       if (head !== KIND.clock || format < FORMAT_OF.distinctTimes) break;
       return { kind: 'clock', microseconds: reader.varint('a time') };
@@ -464,11 +492,13 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
   return reader.fail(`corrupt log entry: unknown operation ${head}`);
 }
 
-function readReceivers(reader: ByteReader): ChannelReceivers {
+function readReceivers(reader: ByteReader, format: number): ChannelReceivers {
   const counts = new Map<string, Receivers>();
   for (let left = reader.count('the number of channels', 3); left > 0; left--) {
     const channel = reader.string('a channel');
-    counts.set(channel, { plain: reader.varint('a count'), sharded: reader.varint('a count') });
+    const [plain, sharded] = [reader.varint('a count'), reader.varint('a count')];
+    const direct = format < FORMAT_OF.subscriberTable ? 0 : reader.varint('a count');
+    counts.set(channel, { plain, sharded, direct });
   }
   return counts;
 }

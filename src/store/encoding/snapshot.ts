@@ -27,6 +27,7 @@
  *   script    (type 25) := sha  body  stamp                      cached by EVAL, and therefore evictable
  *   history   (type 26) := closedAt  (fingerprint  database  version  before)*   see `removal-history.ts`
  *   clock     (type 27) := digits                                see `script-clock.ts`
+ *   subscribers (type 28) := (space  name  count)*               see `subscriber-table.ts`
  * attributes := version  expiresAt  [age  lease]                the last two from version 8 on
  * ```
  *
@@ -38,7 +39,7 @@
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
  * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13. Version 8
  * goes with entries of format 8, and adds 20 to 22. Version 10 adds 24 and 25, and the time of type 3.
- * Version 12 adds 26, and version 13 adds 27.
+ * Version 12 adds 26, and version 13 adds 27 and 28.
  *
  * `age` is `version + 1 - createVersion`, which takes one byte for a key that was written once, or 0 if the
  * creation version is unknown.

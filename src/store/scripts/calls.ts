@@ -26,6 +26,7 @@ import {
 import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { MetaTable } from '../replicated/meta.ts';
+import type { Space } from '../replicated/subscriber-table.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
 import { NO_SLOT, SEVERAL_SLOTS, Footprint } from '../slots/footprint.ts';
 import { stepsOf, workSteps } from './costs.ts';
@@ -48,8 +49,9 @@ export interface ScriptLimits {
   readonly full: boolean;
   /** Unlike `full`, this also stops a script that has written or has the flag `allow-oom`. */
   readonly isExhausted: boolean;
-  /** The keys that the request declared. */
+  /** The keys that the request declared, and its other arguments. */
   readonly keys: readonly string[];
+  readonly args: readonly string[];
 }
 
 /** Finds commands for scripts. */
@@ -123,10 +125,13 @@ class CallContext extends StateView implements Context {
   user: string | null;
   readonly #outer: Context;
   readonly #microseconds: number;
+  readonly #script: ScriptLimits;
+  #declared: ReadonlySet<string> | null = null;
 
-  constructor(outer: Context) {
+  constructor(outer: Context, script: ScriptLimits) {
     super(outer.replicated);
     this.#outer = outer;
+    this.#script = script;
     this.#microseconds = outer.microseconds();
     this.database = outer.keyspace.database;
     this.now = outer.now;
@@ -168,8 +173,24 @@ class CallContext extends StateView implements Context {
   publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void {
     this.#outer.publish(channel, message, sharded, noReply);
     if (this.format < FORMAT_OF.scriptReceivers) return reply.integer(0);
-    const receivers = this.#outer.receivers?.get(channel);
-    reply.integer(inputOf(this, (sharded ? receivers?.sharded : receivers?.plain) ?? 0));
+    reply.integer(inputOf(this, this.#receiversOf(channel, sharded)));
+  }
+
+  #receiversOf(channel: string, sharded: boolean): number {
+    const { receivers = null } = this.#outer;
+    if (receivers !== null) return receivers.get(channel)?.[sharded ? 'sharded' : 'plain'] ?? 0;
+    return this.format < FORMAT_OF.subscriberTable
+      ? 0
+      : this.replicated.subscribers.receivers(channel, sharded);
+  }
+
+  countSubscribers(space: Space, name: string): number | null {
+    const { localSubscribers = null, receivers = null } = this.#outer;
+    if (localSubscribers !== null) return localSubscribers.count(space, name);
+    if (receivers === null) return inputOf(this, this.replicated.subscribers.count(space, name));
+    this.#declared ??= new Set([...this.#script.keys, ...this.#script.args]);
+    const count = receivers.get(name)?.[space === 'shards' ? 'sharded' : 'direct'] ?? 0;
+    return inputOf(this, this.#declared.has(name) ? count : null);
   }
 
   wait(_wait: Wait): boolean {
@@ -220,7 +241,8 @@ export class ScriptCalls implements ScriptHost {
   /** Bytes that the script has added to JSON documents. */
   #jsonBytes = 0;
 
-  constructor(finder: CommandFinder, context: Context, { readOnly, full, isExhausted, keys }: ScriptLimits) {
+  constructor(finder: CommandFinder, context: Context, script: ScriptLimits) {
+    const { readOnly, full, isExhausted, keys } = script;
     for (let at = 0; at < keys.length; at++) this.#slots.add(keys[at] ?? '');
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_OF.scriptLimits;
@@ -239,7 +261,7 @@ export class ScriptCalls implements ScriptHost {
       context.format < FORMAT_OF.computeLimit
         ? 0
         : inputOf(context, Number(context.meta.get('settings', COMPUTE_LIMIT_SETTING) ?? 0));
-    this.#context = new CallContext(context);
+    this.#context = new CallContext(context, script);
     this.#readOnly = readOnly;
     this.#full = full;
     this.#isExhausted = isExhausted;

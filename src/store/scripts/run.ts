@@ -110,7 +110,13 @@ export function runFor(
     reply.error(rejection);
     return;
   }
-  const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, isExhausted, keys });
+  const host = new ScriptCalls(finder, context, {
+    readOnly: readOnly || noWrites,
+    full,
+    isExhausted,
+    keys,
+    args,
+  });
   const keySteps = keyStepsOf(keys, context.keyspace);
   const steps = run({ name, keys, args, host }, recording);
   const { scriptHistory } = context.keyspace;

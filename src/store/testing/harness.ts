@@ -3,6 +3,7 @@ import { BatchEncoder } from '../encoding/batch.ts';
 import type { Allowance } from '../budget.ts';
 import type { Call } from '../command.ts';
 import type { ChannelReceivers } from '../context.ts';
+import type { SubscriberUpdate } from '../replicated/subscriber-table.ts';
 import { StateMachine } from '../state-machine.ts';
 import { dataCommandOf } from '../table.ts';
 import { TreeReply } from '../tree-reply.ts';
@@ -102,6 +103,11 @@ export class Harness {
   expire(keys: readonly string[]): void {
     this.#batch.addExpire(keys);
     this.#entry(() => this.store.expire(keys));
+  }
+
+  updateSubscribers(update: SubscriberUpdate): void {
+    this.#batch.addSubscribers(update);
+    this.#entry(() => this.store.updateSubscribers(update));
   }
 
   /** A store that applied the same log from its bytes. */

@@ -74,8 +74,8 @@ export const INTENDED: readonly Intended[] = [
     where: 'messages from another shard',
     // These two publishers never subscribe, so no message races with their replies.
     omits: ({ connection, request }, { isWithinMain }) =>
-      !isWithinMain && request.includes('PUBLISH ') && !['a', 'y'].includes(connection),
-    arrivesLate: ({ request }, { isWithinMain }) => !isWithinMain && /PUBLISH |%observed/.test(request),
+      !isWithinMain && request.includes('PUBLISH') && !['a', 'y'].includes(connection),
+    arrivesLate: ({ request }, { isWithinMain }) => !isWithinMain && /PUBLISH|%observed/.test(request),
   },
   {
     where: 'a client that blocks on a key of another shard',

@@ -10,7 +10,7 @@ export function forRedis7(conversation: Conversation): Conversation {
     if (step.kind !== 'send') return [step];
     if (step.request.includes('SUBSCRIBE ')) subscribers.add(step.connection);
     // Redis 7.0 sends a client its own messages before the reply, or even inside that of EXEC.
-    if (subscribers.has(step.connection) && /PUBLISH |(?:SET|DEL) %observed/.test(step.request)) return [];
+    if (subscribers.has(step.connection) && /PUBLISH|(?:SET|DEL) %observed/.test(step.request)) return [];
     return [step.request.startsWith('XREADGROUP ') ? { ...step, view: lostGroup } : step];
   });
   return { ...conversation, steps };

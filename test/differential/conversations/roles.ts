@@ -66,6 +66,7 @@ export const ROLES: Readonly<Record<Topic, Roles>> = {
     writer: [
       'PUBLISH %news(1|1|2) text^',
       'PUBLISH %news(1|2) text^',
+      `EVAL return{redis.call('PUBLISH',ARGV[1]..ARGV[2],ARGV[3])} 1 %news %news (1|2) text^`,
       'MULTI; PUBLISH %news1 text^; PUBLISH %news2 text^; EXEC',
       'PUBSUB (NUMSUB %news1 %news2|CHANNELS %news1*)',
       '(SET %observed value^|DEL %observed)',

@@ -75,6 +75,27 @@ describe('three nodes', () => {
     }
   });
 
+  test('a script counts the subscribers of a name that it builds, also after a transfer of leadership', async () => {
+    const script =
+      "return {redis.call('PUBLISH', 'user:' .. 7, ''), redis.call('PUBSUB', 'NUMSUB', 'user:' .. 7)[2]}";
+    const countsAt = (node: NodeProcess): Promise<unknown> =>
+      retryTransient(() => call(node, 'EVAL', script, '0'));
+    const [here, there] = [ioredisOf(leader), ioredisOf(follower)];
+    expect(await countsAt(leader)).toEqual([0, 0]);
+    await Promise.all([here.psubscribe('user:*'), there.subscribe('user:7')]);
+    expect(await countsAt(leader)).toEqual([2, 1]);
+    const transfer = async (from: NodeProcess, to: NodeProcess): Promise<void> => {
+      await call(from, 'FAILOVER', 'TO', '127.0.0.1', String(to.port));
+      await until('the transfer', async () => (await cluster.leader()) === to);
+    };
+    await transfer(leader, follower);
+    await here.punsubscribe('user:*');
+    expect(await countsAt(follower)).toEqual([1, 1]);
+    await here.psubscribe('user:*');
+    await transfer(follower, leader);
+    expect(await countsAt(leader)).toEqual([2, 1]);
+  });
+
   test('HTTP: every node runs commands with text and binary arguments, and returns results and errors', async () => {
     for (const node of [leader, follower]) {
       expect(await postCommand(node, ['SET', 'http', 'ä€'])).toMatchObject({

@@ -8,6 +8,7 @@ import { call, lines, send } from '../../support/resp-client.ts';
 const HIDDEN = ['--cluster-enabled', 'no'];
 const EVENTUALLY = { timeout: 30_000 };
 const SCRIPT = `return{redis.call('PUBLISH',ARGV[1],'x'),redis.call('SPUBLISH',KEYS[1],'x')}`;
+const BUILT = `return{redis.call('PUBLISH','ne'..'ws','x'),redis.call('PUBSUB','NUMSUB','ne'..'ws')[2]}`;
 
 async function subscribeAt(node: NodeProcess) {
   const client = ioredisOf(node, { retryStrategy: () => null });
@@ -26,6 +27,9 @@ async function expectCounts(nodes: readonly NodeProcess[], count: number): Promi
     'PUBLISH news x': 2 * count,
     'SPUBLISH part x': count,
     [`EVAL ${SCRIPT} 1 part news`]: [2 * count, count],
+    [`EVAL ${BUILT} 1 part`]: [2 * count, count],
+    [`EVAL_RO return{redis.call('PUBSUB','SHARDNUMSUB','pa'..'rt')[2]} 1 part`]: [count],
+    [`EVAL return{redis.call(unpack(ARGV))} 1 part PUBSUB NUMSUB news`]: [['news', count]],
   };
   const requests = lines(...Object.keys(expected));
   for (const node of nodes) {

@@ -1,7 +1,8 @@
 /** Maintenance operations that the leader adds to an entry, before the client requests. */
-import type { ReceiverCounter } from '../../../store/apply-batch.ts';
+import type { CountOperation, ReceiverCounter } from '../../../store/apply-batch.ts';
 import type { Allowance } from '../../../store/budget.ts';
 import type { Call } from '../../../store/command.ts';
+import { runsScript, runsWritingScript } from '../../../store/commands/on-behalf.ts';
 import type { BatchEncoder, Operation } from '../../../store/encoding/batch.ts';
 import type { DatabaseKey } from '../../../store/keyspace/databases.ts';
 import type { DataLimits } from '../../../store/replicated/memory.ts';
@@ -22,7 +23,8 @@ const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
 const EXPIRED_KEYS_PER_COMMAND = 2;
 
 export type Upkeep =
-  | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' | 'receivers' }>
+  | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' }>
+  | CountOperation
   | ({ readonly kind: 'command'; readonly once: null } & Call);
 
 /** A spread would call into V8's runtime. */
@@ -33,15 +35,15 @@ export function allowanceOf(
   return { kind: 'allowance', dataBytes, memoryBytes, heldBytes, offHeapBytes, limits };
 }
 
-/** Returns the counts that the scripts among the requests need; null if there are none. */
-export function receiversOf(counter: ReceiverCounter | null, requests: readonly Request[]): Upkeep | null {
-  if (counter?.hasSubscribers !== true) return null;
+/** Passes the scripts that all nodes run to the counter. */
+export function addScripts(counter: ReceiverCounter, requests: readonly Request[]): void {
   for (const request of requests) {
-    if (request.kind === 'command') counter.add(request);
-    else if (request.kind === 'transaction') for (const call of request.calls) counter.add(call);
+    if (request.kind !== 'command' && request.kind !== 'transaction') continue;
+    const runsEverywhere = request.once === null ? runsWritingScript : runsScript;
+    if (request.kind === 'command') {
+      if (runsEverywhere(request)) counter.add(request);
+    } else for (const call of request.calls) if (runsEverywhere(call)) counter.add(call);
   }
-  const counts = counter.take();
-  return counts && { kind: 'receivers', counts };
 }
 
 /** Returns expired keys, with an equal quota for each database. */
@@ -78,6 +80,7 @@ export function encodeUpkeep(encoder: BatchEncoder, operation: Upkeep): void {
   else if (operation.kind === 'command') encoder.addCommand(operation.args);
   else if (operation.kind === 'databases') encoder.addDatabases(operation.count);
   else if (operation.kind === 'receivers') encoder.addReceivers(operation.counts);
+  else if (operation.kind === 'subscribers') encoder.addSubscribers(operation);
   else if (operation.kind === 'select') encoder.select(operation.database);
   else if (operation.kind === 'expire') encoder.addExpire(operation.keys);
   else encoder.addEvict(operation.keys, operation.needsTtl);

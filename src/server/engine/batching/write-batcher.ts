@@ -43,7 +43,7 @@ import {
   sizeOf,
 } from '../request.ts';
 import type { LockChanges } from '../slot-locks.ts';
-import { allowanceOf, encodeUpkeep, expiredKeys, isExpiry, receiversOf, removalOf } from './upkeep.ts';
+import { addScripts, allowanceOf, encodeUpkeep, expiredKeys, isExpiry, removalOf } from './upkeep.ts';
 import { WriteSlices } from '../slices/write-slices.ts';
 import { emptyPollsOf } from '../blocking/idle-batches.ts';
 
@@ -315,9 +315,11 @@ export class WriteBatcher {
       upkeep.push(allowanceOf(allowance, eviction.dataLimits()));
     else if (allowance !== null && proposer.isLeading()) admission.dryRun(batch, this.#inFlight);
     if (count !== 0) upkeep.push({ kind: 'databases', count });
-    const receivers =
-      format < FORMAT_OF.scriptReceivers ? null : receiversOf(store.receiverCounter, requests);
-    if (receivers !== null) upkeep.push(receivers);
+    const counter = store.receiverCounter;
+    if (format >= FORMAT_OF.scriptReceivers && counter?.isCurrent(format) === false) {
+      addScripts(counter, requests);
+      upkeep.push(...counter.take(format, eviction.limit));
+    }
     // A batch of one huge request is already as large as an entry may be.
     if (batch.bytes <= BATCH_BYTES_MAX) {
       const uses = takeScriptUses(store.replicated);
@@ -384,6 +386,8 @@ export class WriteBatcher {
   rejected(id: number, reason: Rejection): void {
     const batch = this.#proposing.take(id);
     batch.rejection = reason;
+    if (batch.upkeep.some(({ kind }) => kind === 'subscribers'))
+      this.#context.store.receiverCounter?.forget();
     this.#isDiskFull = reason === 'diskFull';
     if (this.#isDiskFull) this.#rejectOutOfOrder(batch);
     this.#inFlight.push(batch);
@@ -447,6 +451,7 @@ export class WriteBatcher {
   leadershipLost(): void {
     const { executor, admission } = this.#context;
     this.leaseClock.leadershipLost();
+    this.#context.store.receiverCounter?.forget();
     this.#delays?.lingering.end();
     for (const batch of this.#inFlight.splice(0)) {
       if (batch.rejection === null) executor.abandon(batch);
