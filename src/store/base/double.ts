@@ -27,6 +27,8 @@ const EXPONENT_MIN = -1074;
 const EXPONENT_MAX = 1023;
 /** The largest integer that Redis prints with all its digits. */
 export const WHOLE_MAX: number = 2 ** 62;
+/** Below this, numbers with three decimal places are many doubles apart. */
+const SHORT_MAX = 2 ** 41;
 
 /**
  * Parses a number. Returns undefined if `text` is invalid or NaN, or if the number overflows to infinity or
@@ -59,6 +61,8 @@ export function parseBoundDouble(text: string): number | undefined {
 export function doubleText(value: number): string {
   if (Number.isSafeInteger(value) || !Number.isFinite(value)) return javaScriptText(value);
   const size = Math.abs(value);
+  // Three decimal places are always further from the ends of the rounding interval than Grisu2 can err.
+  if (size < SHORT_MAX && Math.floor(size * 1000 + 0.5) / 1000 === size) return String(value);
   if (Number.isInteger(value)) {
     if (size <= WHOLE_MAX) return String(BigInt(value));
   } else if (size >= 1e-3) {
