@@ -203,6 +203,19 @@ const GUARANTEES: Readonly<Record<string, (server: Address) => Promise<void>>> =
     expect(groups).toEqual(queues.map(() => upTo(TURNS)));
   },
 
+  /** Not a package: ids in the manner of Snowflake, which need more bits than a double has for integers. */
+  async 'a script generates unique and increasing 63-bit ids from the time'(server) {
+    const script = "local t = redis.call('TIME') return (t[1] * 1000000 + t[2]) * 1024";
+    const clients = upTo(CALLERS).map(() => ioredisOf(server, { stringNumbers: true }));
+    const latest = clients.map(() => 0n);
+    const ids = await takeTurns(clients, async (client, _turn, who) => {
+      const id = BigInt((await client.eval(script, 0)) as string);
+      expect([id > latest[who]!, id % 1024n]).toEqual([true, 0n]);
+      return (latest[who] = id);
+    });
+    expect(new Set(ids).size).toBe(CALLERS * TURNS);
+  },
+
   async 'rsmq generates ids in the order of sending, and delivers each message once'(server) {
     const queues = upTo(CALLERS).map(
       () => new RedisSMQ({ port: server.port, options: loginOf(server), ...loginOf(server) }),

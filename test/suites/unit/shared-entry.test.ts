@@ -99,21 +99,21 @@ describe('TIME', () => {
     const shard = newShard();
     const stamp = call(
       'EVAL',
-      `${READ_TIME} redis.call('SET', KEYS[1], now .. math.random()) return now`,
+      `${READ_TIME} redis.call('SET', KEYS[1], string.format('%.0f', now)) return now`,
       '1',
       'a',
     );
     const first = shard.now * 1000;
-    expect(prepare(shard, [stamp]).reply).toEqual([first]);
-    expect(shard.write(TIME)).toBe(first + 1);
-    expect(prepare(shard, [stamp], { replaces: numberOf(shard) }).reply).toEqual([first]);
+    expect(prepare(shard, [stamp, stamp]).reply).toEqual([first, first + 1]);
     expect(shard.write(TIME)).toBe(first + 2);
+    expect(prepare(shard, [stamp, stamp], { replaces: numberOf(shard) }).reply).toEqual([first, first + 1]);
+    expect(shard.write(TIME)).toBe(first + 3);
     const copy = restored(snapshotOf(shard.store));
     commit(shard);
     copy.applyBatch(shard.payloads.length, shard.payloads.at(-1)!);
-    expect(shard.run('GET', 'a')).toMatch(new RegExp(`^${first}0\\.`));
+    expect(shard.run('GET', 'a')).toBe(String(first + 1));
     expect([copy.digest(), shard.follower().digest()]).toEqual(times(2, shard.store.digest()));
-    expect(shard.write(TIME)).toBeGreaterThan(first + 2);
+    expect(shard.write(TIME)).toBeGreaterThan(first + 3);
   });
 });
 
