@@ -32,7 +32,7 @@ import { LiveCluster, waitUntilClear } from './live-cluster.ts';
 import { Members } from './members.ts';
 import { checkRevision, recordRevision } from './outdated-copy.ts';
 import type { Preflight } from './preflight.ts';
-import { applyDifferences, resolve } from './replicated.ts';
+import { applyDifferences, applyToRestored, resolve } from './replicated.ts';
 import { chooseCopy, restoreCopy } from './restore.ts';
 import { Rollout } from './rollout.ts';
 import { readSource } from './source.ts';
@@ -145,17 +145,18 @@ async function act(run: PlannedRun): Promise<void> {
   const keptVoters = await members.removeSurplus();
   // A setting may need the new cluster version.
   if (flags.finalize) await finalize(cluster.target, false, {});
-  // The folder is newer than a backup, and applications have its passwords.
-  if (flags.restore !== undefined)
-    await resolve(cluster, (await cluster.differences())?.filter(({ change }) => change !== 'removal') ?? []);
+  if (flags.restore !== undefined) await applyToRestored(cluster);
   const left = await applyDifferences(cluster, facts.differences ?? [], consent);
 
+  const textsOf = (isTooNew: boolean): string[] =>
+    (left ?? []).filter((each) => each.isTooNew === isTooNew).map(({ text }) => text);
   const sentences = (...rows: (readonly [boolean, string])[]): string[] =>
     rows.flatMap(([applies, text]) => (applies ? text : []));
   await report(cluster, {
     names: nodes.map(({ name }) => name),
-    kept: [...keptVoters, ...(left ?? []).map(({ text }) => text)],
+    kept: [...keptVoters, ...textsOf(false)],
     omitted: [
+      ...textsOf(true).map((text) => `Postponed until you pass --finalize: ${text}`),
       ...facts.skipped.map(({ name }) => `${name} was skipped: run kvorum apply again when it is back.`),
       ...sentences([
         left === null,

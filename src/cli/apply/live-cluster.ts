@@ -108,6 +108,7 @@ export class LiveCluster {
     if (response.status !== 200) throw new CommandError(`${url}: ${rejectionOf(response)}`);
     return (response.body as DeclarationsResponse).differences.map((each) => ({
       action: `follow the file${each.change === 'removal' ? ', which may lock out clients' : ''}, where ${each.text}`,
+      isTooNew: false,
       ...each,
     }));
   }

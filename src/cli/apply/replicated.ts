@@ -16,6 +16,18 @@ export async function resolve(cluster: Cluster, differences: Differences): Promi
 }
 
 /**
+ * Applies the folder to restored data, because it is newer and applications have its passwords. A backup of
+ * an earlier release has that release's version, so some settings of a new folder have to wait.
+ */
+export async function applyToRestored(cluster: Cluster): Promise<void> {
+  const differences = (await cluster.differences()) ?? [];
+  await resolve(
+    cluster,
+    differences.filter(({ change, isTooNew }) => change !== 'removal' && !isTooNew),
+  );
+}
+
+/**
  * Makes the updates that the plan has `shown`, and the other changes with consent. Returns what is left, or
  * `null` if the leader's release is too old.
  */
@@ -30,9 +42,10 @@ export async function applyDifferences(
   );
   if (differences === undefined) return null;
   const updates = updatesIn(differences).filter((each) => shown.includes(each));
-  const others = differences.filter((each) => !updates.includes(each));
+  const rest = differences.filter((each) => !updates.includes(each));
+  const others = rest.filter(({ isTooNew }) => !isTooNew);
   await resolve(cluster, updates);
-  if (others.length > 0 && !(await consent.obtain(questionOnDifferences(others)))) return others;
+  if (others.length > 0 && !(await consent.obtain(questionOnDifferences(others)))) return rest;
   await resolve(cluster, others);
-  return [];
+  return rest.filter(({ isTooNew }) => isTooNew);
 }

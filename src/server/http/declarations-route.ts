@@ -3,6 +3,7 @@
  * cluster secret instead of a login, because the passwords are among the things that it changes.
  */
 import type { FastifyInstance } from 'fastify';
+import { tooNew } from '../../store/encoding/logged.ts';
 import { callOf } from '../../store/table.ts';
 import type { Users } from '../access/users.ts';
 import { AuditTrail } from '../activity/audit.ts';
@@ -28,7 +29,11 @@ export interface DeclarationsRequest {
 
 export interface DeclarationsResponse {
   /** Those that remain. Release 0.8.0 reports no action. */
-  readonly differences: readonly (Pick<Difference, 'text' | 'change'> & { readonly action?: string })[];
+  readonly differences: readonly (Pick<Difference, 'text' | 'change'> & {
+    readonly action?: string;
+    /** Whether resolving it needs a newer version of the cluster. */
+    readonly isTooNew?: boolean;
+  })[];
 }
 
 const TEXT = { type: 'string' } as const;
@@ -77,7 +82,10 @@ export function addDeclarationsRoute(
     }
     const differences = declarations
       .differences(driver.store, users)
-      .map(({ text, change, action }) => ({ text, change, action }));
+      .map(({ text, change, action, args }) => {
+        const isTooNew = tooNew(callOf(args), driver.store.format) !== null;
+        return { text, change, action, isTooNew };
+      });
     return { differences } satisfies DeclarationsResponse;
   });
 }
