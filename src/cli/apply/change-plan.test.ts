@@ -124,6 +124,7 @@ test.each([
     change,
     text: change,
     action: change,
+    isTooNew: false,
   }));
   expect(planChanges({ ...factsOf({ password }), differences })).toMatchObject({
     steps,
