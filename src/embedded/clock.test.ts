@@ -42,3 +42,19 @@ test.each(['wal', 'snapshot'] as const)(
     expect(times).toEqual(increasing(times));
   },
 );
+
+test('a script late in a turn of the event loop sets expiry times by its own TIME', async () => {
+  const store = await opened();
+  void store.set('a', '1');
+  for (const until = Date.now() + 5; Date.now() < until; );
+  const script = `${NOW} redis.call('PEXPIRE', 'a', 9000) return redis.call('PEXPIRETIME', 'a') - now / 1000`;
+  expect(store.execute(['EVAL', script, 0])).toBeGreaterThanOrEqual(8998);
+});
+
+test('TIME is valid if a test runner has replaced the properties of performance with empty functions', async () => {
+  vi.stubGlobal('performance', { timeOrigin() {}, now: () => 0 });
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const times = timesIn(await opened());
+  expect(times).toEqual(increasing(times));
+  expect(times[0]! / 1000).toBeCloseTo(Date.now(), -6);
+});

@@ -7,6 +7,7 @@
  * necessary. Only then does it change anything.
  */
 import { type Call, type DataCommand, keysOf, needsMemory } from '../store/command.ts';
+import { MICROSECONDS_PER_MS } from '../store/base/microsecond-clock.ts';
 import { takeScriptUses } from '../store/commands/scripts.ts';
 import { FORMAT_OF, FORMAT_OF_ALL } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
@@ -287,6 +288,9 @@ export class Writer {
   #prepareScript(): void {
     const { machine, journal } = this.#parts;
     const microseconds = machine.microseconds();
+    // Long synchronous code must not make TIME disagree with the time by which the script's keys expire.
+    const time = Math.min(Math.floor(microseconds / MICROSECONDS_PER_MS), this.#parts.now());
+    if (time > machine.time) this.#nextEntry(time, machine.format);
     machine.advanceClock(microseconds);
     journal?.batch.addClock(microseconds);
     // A snapshot of a node can contain its subscribers.

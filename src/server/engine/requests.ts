@@ -71,6 +71,7 @@ export class Requests {
       executor,
       budgets: this.#budgets,
       now: () => this.now(),
+      preciseNow: () => this.#preciseNow(),
       readRound: (requests, done) => this.#reads.awaitRound(requests, done),
       flush: () => this.flush(),
       scheduleFlush: this.#scheduleFlush,

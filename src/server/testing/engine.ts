@@ -80,6 +80,7 @@ export class FakeEngine implements Engine {
 
   /** `clock`: for the timeouts of blocked clients. */
   constructor(clock: Clock = systemClock) {
+    this.store.localClock = () => 1000 * this.now();
     this.blocked = new BlockedClients({ store: this.store, clock, events: this.events });
     this.activity = new Activity(clock);
     this.#executor = new Executor(this.store, this.activity, this.#admission);

@@ -16,11 +16,12 @@ interface SteadyClock {
  * it disagrees with `wall`, which counts whole milliseconds.
  */
 export function withFraction(wall: () => number, steady: SteadyClock): () => number {
-  let offset = steady.timeOrigin;
+  // The fake timers of some test runners replace the origin with a function.
+  let offset = Number.isFinite(steady.timeOrigin) ? steady.timeOrigin : 0;
   return () => {
-    const before = steady.now();
+    const before = steady.now() || 0;
     const ms = wall();
-    const after = steady.now();
+    const after = steady.now() || 0;
     offset = Math.min(Math.max(offset, ms - after), ms + LAST_MICROSECOND_MS - before);
     return Math.max(ms, offset + before);
   };

@@ -111,11 +111,15 @@ test('a change is rejected when no memory is left for the values that it unpacks
 
 test.each([
   { format: FORMAT_OF.packedSizes, isCharged: false },
-  { format: FORMAT_MAX, isCharged: true },
-])('in format $format, copying documents to the heap is charged: $isCharged', ({ format, isCharged }) => {
-  const harness = new Harness(format);
-  const keys = Array.from({ length: 2000 }, (_, at) => `${at}`);
-  for (const key of keys) harness.run('JSON.SET', key, '$', `["${'x'.repeat(2000)}"]`);
-  harness.allowance = allowanceWith(harness.store.bytes, 0, 0);
-  expect(String(harness.transaction([call('DEL', ...keys)])).includes('OOM')).toBe(isCharged);
-});
+  { format: FORMAT_OF.freeDeletions - 1, isCharged: true },
+  { format: FORMAT_MAX, isCharged: false },
+])(
+  'in format $format, copying deleted documents to the heap is charged: $isCharged',
+  ({ format, isCharged }) => {
+    const harness = new Harness(format);
+    const keys = Array.from({ length: 2000 }, (_, at) => `${at}`);
+    for (const key of keys) harness.run('JSON.SET', key, '$', `["${'x'.repeat(2000)}"]`);
+    harness.allowance = allowanceWith(harness.store.bytes, 0, 0);
+    expect(String(harness.transaction([call('DEL', ...keys)])).includes('OOM')).toBe(isCharged);
+  },
+);

@@ -309,10 +309,10 @@ test.each([
     ['SADD', 'key'],
     (keys: string[]) => [call('ZINTER', String(keys.length), ...keys.map(() => 'key'))],
   ],
-  ['DEL of sets', ['SADD', 'key'], (keys: string[]) => [call('DEL', ...keys)]],
-  ['DEL of strings', ['SET', 'key'], (keys: string[]) => [call('DEL', ...keys)]],
-])('%s in a transaction is charged for copying packed values to the heap', (_, setUp, callsOf) => {
-  const harness = new Harness(FORMAT_MAX);
+  ['DEL of sets in log format 12', ['SADD', 'key'], (keys: string[]) => [call('DEL', ...keys)]],
+  ['DEL of strings in log format 12', ['SET', 'key'], (keys: string[]) => [call('DEL', ...keys)]],
+])('%s in a transaction is charged for copying packed values to the heap', (name, setUp, callsOf) => {
+  const harness = new Harness(name.startsWith('DEL') ? FORMAT_OF.freeDeletions - 1 : FORMAT_MAX);
   const keys = range(1700).map(String);
   harness.run(...setUp, 'x'.repeat(4000));
   for (const key of keys) harness.run('COPY', 'key', key);

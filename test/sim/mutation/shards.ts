@@ -100,7 +100,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-silent-changes',
     fault: 'a change without a new version is not copied',
     file: 'store/keyspace/keyspace.ts',
-    find: 'if (ownership.tracksChanges) undo.whenApplied(() => ownership.keyChanged(key, database));',
+    find: 'reportSilentChange(this.#shared, key, this.database);',
     replace: '',
   },
   {

@@ -1,5 +1,6 @@
 /** Groups of requests that share an outcome: one log entry, or one ReadIndex round. */
 import type { Rejection } from '../../../raft/types.ts';
+import { MICROSECONDS_PER_MS } from '../../../store/base/microsecond-clock.ts';
 import type { CommandSpec } from '../../../store/command.ts';
 import { mayReadTime } from '../../../store/commands/on-behalf.ts';
 import { changesShard } from '../../../store/commands/shards.ts';
@@ -104,6 +105,19 @@ export class WriteBatch extends Batch {
     if (this.format < FORMAT_OF.distinctTimes || this.skips(request)) return false;
     if (request.kind === 'command') return mayReadTime(request);
     return request.kind === 'transaction' && request.calls.some(mayReadTime);
+  }
+
+  /**
+   * Sets and returns {@link microseconds}. The value leaves room for the requests within the millisecond of
+   * `time`, so that their TIME agrees with expiry times and stream ids. `preciseTime`: in ms since 1970.
+   */
+  setClock(preciseTime: number): number {
+    if (this.microseconds !== 0) return this.microseconds;
+    let latest = (this.time + 1) * MICROSECONDS_PER_MS - 1;
+    // The reading takes one microsecond, and a script another.
+    for (const request of this.requests) if (this.needsClock(request)) latest -= 2;
+    const reading = Math.min(Math.floor(preciseTime * MICROSECONDS_PER_MS), latest, Number.MAX_SAFE_INTEGER);
+    return (this.microseconds = Math.max(1, reading));
   }
 }
 

@@ -60,6 +60,8 @@ export interface QueueContext extends QueueOptions {
   readonly budgets: Readonly<Record<Weight, TimeBudget>>;
   /** See `Requests.now`. */
   readonly now: () => number;
+  /** Like `now`, with the fraction of a millisecond. */
+  readonly preciseNow: () => number;
   /** Starts a ReadIndex round for requests of the `log` lane. */
   readonly readRound: (requests: readonly Request[], done: (isConfirmed: boolean) => void) => void;
   /** Flushes both queues: immediately, or at the end of this event-loop turn. */

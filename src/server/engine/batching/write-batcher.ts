@@ -295,11 +295,12 @@ export class WriteBatcher {
   // --- Encoding --------------------------------------------------------------------------------------------
 
   #encode(batch: WriteBatch): Uint8Array {
-    const { store, proposer, admission, activity, now } = this.#context;
+    const { store, proposer, admission, activity, preciseNow } = this.#context;
     const { eviction } = admission;
     const { requests, upkeep } = batch;
     const encoder = this.#encoder;
-    const time = (batch.time = now());
+    const preciseTime = preciseNow();
+    const time = (batch.time = Math.floor(preciseTime));
     const format = store.format < FORMAT_MAX ? Math.max(store.format, proposer.entryFormat()) : store.format;
     batch.format = encoder.format = format;
     const count = format >= FORMAT_OF.databases ? this.#newDatabases : 0;
@@ -335,7 +336,7 @@ export class WriteBatcher {
     allocating(2 * batch.bytes);
     for (const operation of upkeep) encodeUpkeep(encoder, operation);
     for (const request of requests) {
-      if (batch.needsClock(request)) encoder.addClock((batch.microseconds ||= store.microseconds()));
+      if (batch.needsClock(request)) encoder.addClock(batch.setClock(preciseTime));
       if (!isWrite(request) || batch.skips(request)) continue;
       encoder.select(request.database ?? 0);
       if (request.kind === 'transaction')
