@@ -53,3 +53,6 @@ export function rejectionOf(run: () => void): string | null {
     throw error;
   }
 }
+
+export const SUBSCRIBERS_UNKNOWN =
+  'ERR this script can count subscribers only for its keys and arguments, because there are too many channels or its text does not name PUBSUB. Pass the channel as an argument.';

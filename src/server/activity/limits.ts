@@ -6,6 +6,7 @@
  * failover or a migration causes, such as `CLUSTERDOWN` and `TRYAGAIN`, are not limits.
  */
 import { isRedisOnly } from '../../store/acl/redis-only.ts';
+import { SUBSCRIBERS_UNKNOWN } from '../../store/errors.ts';
 import { CROSS_SLOT } from '../../store/slots/footprint.ts';
 import { errorCodeOf, type ErrorReply, ERRORS, errorText } from '../errors.ts';
 
@@ -19,6 +20,7 @@ export type LimitCause =
   | 'script_compute'
   | 'script_memory'
   | 'script_queue'
+  | 'script_subscribers'
   | 'watch_history'
   | 'proxy_timeout'
   | 'busy'
@@ -87,12 +89,12 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
   },
   script_steps: {
     summary: 'a script takes too many steps',
-    remedy: 'raise script-step-limit with CONFIG SET, or do less in one call',
+    remedy: 'fix the script if it loops; otherwise split it, or raise script-step-limit with CONFIG SET',
     errors: ['ERR script: {name} was stopped after {n} steps'],
   },
   script_compute: {
     summary: 'a script takes too many steps outside of commands',
-    remedy: 'raise script-compute-limit with CONFIG SET, or do less in one call',
+    remedy: 'fix the script if it loops; otherwise split it, or raise script-compute-limit with CONFIG SET',
     errors: ['ERR script: {name} was stopped: it took more than {n} steps outside of commands'],
   },
   script_memory: {
@@ -104,6 +106,11 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
     summary: 'a script is rejected because others took too many steps',
     remedy: 'find the slow scripts with SLOWLOG GET, and let clients retry',
     errors: ['BUSY other scripts sent at the same time took too many steps'],
+  },
+  script_subscribers: {
+    summary: 'a script counts the subscribers of a name that it builds, and there are too many channels',
+    remedy: 'pass the channel as an argument of the script, or raise maxmemory or --memory',
+    errors: [SUBSCRIBERS_UNKNOWN],
   },
   watch_history: {
     summary: 'too many keys were removed or migrated while a missing key was watched',
@@ -247,7 +254,6 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
       'ERR Error compiling script (new function): the code was stopped',
       'ERR Error registering functions: ERR the code was stopped',
       'ERR Error registering functions: ERR FUNCTION LOAD timeout',
-      'ERR this script can count subscribers only for its keys and arguments',
       'ERR all libraries together may have {n} bytes',
       'ERR the pattern takes more than {n} comparisons',
       'ERR the polygon has {n} vertices, and {n} are allowed',

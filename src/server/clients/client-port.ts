@@ -195,6 +195,10 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       options.countPeers,
       systemClock,
     );
+    this.subscriberCounts.tableUpdates.onOverflow = (bytesMax) =>
+      options.logger.warn(
+        `PUBLISH in a script replies 0 for names that the script builds: the subscriber counts need more than ${Math.floor(bytesMax)} bytes; pass channels as arguments, or raise maxmemory or --memory`,
+      );
     engine.store.receiverCounter = new ScriptReceivers(
       this.subscriptions,
       remoteCounts,

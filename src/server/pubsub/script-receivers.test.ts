@@ -79,10 +79,10 @@ describe('the replicated table', () => {
     const [local, harness] = [subscribed({ channels }), new Harness()];
     const counter = counterOf(local, subscribed({}), harness.store);
     /** Applies the updates of an entry with the script, and describes its operations. */
-    const entryFor = (args: string[]): string[] => {
+    const entryFor = (args: string[], limit = dataLimit): string[] => {
       if (counter.isCurrent(FORMAT_MAX)) return [];
       counter.add(call(...args));
-      return counter.take(FORMAT_MAX, dataLimit).map((operation) => {
+      return counter.take(FORMAT_MAX, limit).map((operation) => {
         if (operation.kind === 'receivers') return 'arguments';
         harness.updateSubscribers(operation);
         return `${operation.isComplete ? 'all' : 'changed'} ${operation.counts.length}`;
@@ -131,6 +131,11 @@ describe('the replicated table', () => {
     expect([entryFor(ASKS), entryFor(ASKS), table.bytes]).toEqual([['all 0', 'arguments'], ['arguments'], 0]);
     local.forget(client, 5);
     expect(entryFor(ASKS)).toEqual(['all 60']);
+  });
+
+  test('is filled once the limit is raised', () => {
+    const { entryFor } = leaderWith(numbers(100), 10_000);
+    expect([entryFor(ASKS), entryFor(ASKS, 1e6)]).toEqual([['all 0', 'arguments'], ['all 100']]);
   });
 
   test('equals the subscriptions whenever an entry does not fall back to the arguments', () => {

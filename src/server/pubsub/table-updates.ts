@@ -18,16 +18,20 @@ const LIMIT_SHARE = 1 / 16;
 const TABLE_BYTES_MAX: number = 32 * 1024 * 1024;
 /** Changes are collected until they take as much memory as the table, but at least up to this size. */
 const CHANGES_BYTES_MIN: number = 256 * 1024;
-/** If the names do not fit, they are listed again after one change for each this many names. */
-const NAMES_PER_CHANGE = 16;
+/** If the names do not fit, they are listed again once they or the limit have changed by this share. */
+const RETRY_SHARE = 1 / 16;
 
 export class TableUpdates {
+  /** Called when the names stop fitting into `bytesMax`. */
+  onOverflow: ((bytesMax: number) => void) | null = null;
   readonly #subscribers: Pick<SubscriptionView, 'names' | 'count'>;
   /** The names that have changed since the last update; null if the next one must be complete. */
   #changed: Record<Space, Set<string>> | null = null;
   #changedBytes = 0;
   /** The size of the table at the last update. */
   #tableBytes = 0;
+  /** The limit into which the names did not fit at the last attempt; null if they did. */
+  #exceededBytes: number | null = null;
   #changesUntilRetry = 0;
 
   constructor(subscribers: Pick<SubscriptionView, 'names' | 'count'>) {
@@ -74,7 +78,8 @@ export class TableUpdates {
   }
 
   #complete(bytesMax: number): SubscriberUpdate | null {
-    if (this.#changesUntilRetry > 0) return null;
+    const exceeded = this.#exceededBytes;
+    if (this.#changesUntilRetry > 0 && bytesMax <= (1 + RETRY_SHARE) * (exceeded ?? 0)) return null;
     const counts: SubscriberCount[] = [];
     let bytes = 0;
     for (const space of SPACES)
@@ -82,9 +87,13 @@ export class TableUpdates {
         counts.push(this.#countOf(space, name));
         if ((bytes += tableBytesOf(space, name)) <= bytesMax) continue;
         this.#changed = null;
-        this.#changesUntilRetry = Math.ceil(counts.length / NAMES_PER_CHANGE);
+        this.#changesUntilRetry = Math.ceil(RETRY_SHARE * counts.length);
+        this.#exceededBytes = bytesMax;
+        if (exceeded === null) this.onOverflow?.(bytesMax);
         return NO_SUBSCRIBERS;
       }
+    this.#exceededBytes = null;
+    this.#changesUntilRetry = 0;
     this.#startTracking(bytes);
     return { isComplete: true, counts };
   }

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { decodeBatch } from '../encoding/batch.ts';
 import { FORMAT_OF } from '../entry-format.ts';
+import { SUBSCRIBERS_UNKNOWN } from '../errors.ts';
 import { NO_SUBSCRIBERS, type SubscriberCount } from '../replicated/subscriber-table.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
 import { commit, newShard, prepare } from '../testing/participating.ts';
-import { SUBSCRIBERS_UNKNOWN } from './script-only.ts';
 
 const SCRIPT = `local counts = redis.call('PUBLISH', KEYS[1], '') .. ' ' .. redis.call('SPUBLISH', KEYS[1], '')
   redis.call('SET', KEYS[1], counts) return counts`;

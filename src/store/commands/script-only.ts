@@ -1,13 +1,10 @@
 /** The forms in which scripts can call commands that a node otherwise handles locally. */
 import type { DataCommand, Run } from '../command.ts';
 import { FORMAT_OF } from '../entry-format.ts';
-import { rejectWith } from '../errors.ts';
+import { rejectWith, SUBSCRIBERS_UNKNOWN } from '../errors.ts';
 import type { Space } from '../replicated/subscriber-table.ts';
 import { integerArgument } from './option-reader.ts';
 import { internalCommand } from './rows.ts';
-
-export const SUBSCRIBERS_UNKNOWN =
-  'ERR this script can count subscribers only for its keys and arguments, because there are too many channels or its text does not name PUBSUB; pass the channel as an argument';
 
 /**
  * WAIT and WAITAOF cannot block in a script, and the number of nodes that have stored a write is not part of
