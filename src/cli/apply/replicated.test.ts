@@ -53,7 +53,7 @@ test('after a restore, a setting that needs a newer version is postponed, and th
   };
   await applyToRestored(cluster);
   expect(differences.map(({ text }) => text)).toEqual(['a newer setting', 'an undeclared user']);
-  expect(await applyDifferences(cluster, [], new Consent({ prune: true }, async () => false))).toEqual([
+  expect(await applyDifferences(cluster, [newer], new Consent({ prune: true }, async () => false))).toEqual([
     newer,
   ]);
 });

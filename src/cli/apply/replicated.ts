@@ -36,16 +36,18 @@ export async function applyDifferences(
   shown: Differences,
   consent: Consent,
 ): Promise<Differences | null> {
+  const current = await cluster.differences();
+  if (current === null) return null;
+  const postponed = current.filter(({ isTooNew }) => isTooNew);
   // An upgraded leader may describe an action in other words than the operator has agreed to.
-  const differences = (await cluster.differences())?.map(
-    (each) => shown.find(({ text }) => text === each.text) ?? each,
-  );
-  if (differences === undefined) return null;
+  const differences = current
+    .filter(({ isTooNew }) => !isTooNew)
+    .map((each) => shown.find(({ text }) => text === each.text) ?? each);
   const updates = updatesIn(differences).filter((each) => shown.includes(each));
-  const rest = differences.filter((each) => !updates.includes(each));
-  const others = rest.filter(({ isTooNew }) => !isTooNew);
+  const others = differences.filter((each) => !updates.includes(each));
   await resolve(cluster, updates);
-  if (others.length > 0 && !(await consent.obtain(questionOnDifferences(others)))) return rest;
+  if (others.length > 0 && !(await consent.obtain(questionOnDifferences(others))))
+    return current.filter(({ text }) => !updates.some((update) => update.text === text));
   await resolve(cluster, others);
-  return rest.filter(({ isTooNew }) => isTooNew);
+  return postponed;
 }
