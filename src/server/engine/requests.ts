@@ -61,7 +61,7 @@ export class Requests {
     };
     this.#budgets = {
       light: new TimeBudget(options.clock, resume),
-      heavy: new TimeBudget(options.clock, resume),
+      heavy: new TimeBudget(options.clock, resume, () => options.activity.stoppedRequests),
     };
     const executor = new Executor(options.store, options.activity, admission);
     this.auditedChanges = executor.auditedChanges;

@@ -11,16 +11,24 @@ export const SLICE_STEPS = 10_000_000;
 /** The pause, as a fraction of the slice before it. */
 export const PAUSE_SHARE = 0.1;
 const PAUSE_MS_MAX = 100;
+/**
+ * After a request was stopped at a step limit, the pause lasts as long as the slice, up to this. Its client
+ * is likely to retry, and would otherwise leave the others too little time for a commit.
+ */
+const PAUSE_AFTER_STOP_MS_MAX = 2000;
 
 export class TimeBudget {
   readonly #clock: Clock;
   readonly #resume: () => void;
   readonly #resetSoon: () => void;
+  readonly #countStops: () => number;
+  #stops = 0;
   #spentMs = 0;
   #isPaused = false;
 
-  /** `resume`: called when a pause ends. */
-  constructor(clock: Clock, resume: () => void) {
+  /** `resume`: called when a pause ends. `countStops`: returns how many requests have been stopped so far. */
+  constructor(clock: Clock, resume: () => void, countStops: () => number = () => 0) {
+    this.#countStops = countStops;
     this.#clock = clock;
     this.#resume = resume;
     this.#resetSoon = coalesced(clock, () => void (this.#spentMs = 0));
@@ -44,8 +52,12 @@ export class TimeBudget {
     this.#spentMs = 0;
     if (this.#isPaused) return;
     this.#isPaused = true;
+    const stops = this.#countStops();
+    const pauseMs =
+      stops > this.#stops ? Math.min(ms, PAUSE_AFTER_STOP_MS_MAX) : Math.min(PAUSE_SHARE * ms, PAUSE_MS_MAX);
+    this.#stops = stops;
     // A timer can fire before the event loop has read any socket.
-    this.#clock.after(Math.min(PAUSE_SHARE * ms, PAUSE_MS_MAX), () => this.#clock.soon(this.#endPause));
+    this.#clock.after(pauseMs, () => this.#clock.soon(this.#endPause));
   }
 
   readonly #endPause = (): void => {
