@@ -136,3 +136,9 @@ describe('a packed undo log', () => {
     expect(packed).toBeLessThan(share * bytes);
   });
 });
+
+test('deleting a stream is charged for its fork, which stays on the heap', () => {
+  const harness = fullOf(12_000, 'XADD k# * a 1');
+  expect(String(harness.runLong(loop(12_000, 'DEL k#')))).toMatch(/not applied\. Split it/);
+  expect(harness.runLong(loop(6000, 'DEL k#'))).toBe('done');
+});

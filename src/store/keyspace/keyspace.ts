@@ -751,7 +751,7 @@ export class Keyspace {
     const removal = this.#removals[bucketOf(fnv1a(key))] ?? 0;
     const saved = new SavedKey(this, key, entry, removal);
     const bytes = undo.hasOwnBudget ? saved.packedBytes : saved.heldBytes;
-    if (isDeleted && undo.hasOwnBudget) undo.waiveDeletion(key, bytes);
+    if (isDeleted && undo.hasOwnBudget) undo.waiveDeletion(key, bytes - saved.forkBytes);
     undo.shareKey(key);
     undo.addPackable(saved, bytes);
   }

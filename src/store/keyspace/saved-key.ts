@@ -1,4 +1,5 @@
 /** The undo step for one key: see `undo-log.ts`. */
+import type { Collection } from '../types/collection.ts';
 import { collectionOf } from '../types/registry.ts';
 import { isString, PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
 import { type Entry, TimedEntry } from './entry.ts';
@@ -17,6 +18,10 @@ export function ownObjectBytes(value: Value): number {
   return typeof value !== 'string' && value.type !== 'string' ? COLLECTION_BYTES : 0;
 }
 
+function isPackable(value: Collection): boolean {
+  return value.pack !== undefined && savedBytesOf(value) !== 0;
+}
+
 interface Owner {
   readonly size: number;
   readCopyBytes(value: Value): number;
@@ -24,7 +29,10 @@ interface Owner {
   putBack(saved: KeyState): void;
 }
 
-export type KeyState = Omit<SavedKey, 'keyspace' | 'heldBytes' | 'packedBytes' | keyof UndoStep>;
+export type KeyState = Omit<
+  SavedKey,
+  'keyspace' | 'heldBytes' | 'packedBytes' | 'forkBytes' | keyof UndoStep
+>;
 
 /**
  * The state of a key before a request changed it, with the counters of its keyspace. `value` is undefined if
@@ -69,9 +77,13 @@ export class SavedKey implements UndoStep {
   /** Like `heldBytes`, once the step is packed. A packed collection then needs no objects. */
   get packedBytes(): number {
     const { value = '' } = this;
-    if (isString(value) || value.pack === undefined) return this.heldBytes;
-    const saved = savedBytesOf(value);
-    return saved === 0 ? this.heldBytes : value.bytes - saved;
+    return isString(value) || !isPackable(value) ? this.heldBytes : value.bytes - savedBytesOf(value);
+  }
+
+  /** The part of `packedBytes` that is new memory even after a deletion: the objects of a fork. */
+  get forkBytes(): number {
+    const { value = '' } = this;
+    return isString(value) || isPackable(value) ? 0 : COLLECTION_BYTES;
   }
 
   undo(): void {
