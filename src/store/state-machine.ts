@@ -185,7 +185,7 @@ export class StateMachine extends StoreState {
   }
 
   updateSubscribers(update: SubscriberUpdate): void {
-    this.replicated.subscribers.update(update, this.databases);
+    this.replicated.subscribers.update(update);
   }
 
   /** Advances TIME for the next request of the open entry, to at least `microseconds`. */

@@ -109,7 +109,7 @@ export const LIMITS: Readonly<Record<LimitCause, Limit>> = {
   },
   script_subscribers: {
     summary: 'a script counts the subscribers of a name that it builds, and there are too many channels',
-    remedy: 'pass the channel as an argument of the script, or raise maxmemory or --memory',
+    remedy: 'pass the channel as an argument of the script, or give all nodes a larger --memory',
     errors: [SUBSCRIBERS_UNKNOWN],
   },
   watch_history: {

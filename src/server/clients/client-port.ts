@@ -197,7 +197,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     );
     this.subscriberCounts.tableUpdates.onOverflow = (bytesMax) =>
       options.logger.warn(
-        `PUBLISH in a script replies 0 for names that the script builds: the subscriber counts need more than ${Math.floor(bytesMax)} bytes; pass channels as arguments, or raise maxmemory or --memory`,
+        `PUBLISH in a script replies 0 for names that the script builds: the subscriber counts need more than ${Math.floor(bytesMax)} bytes; pass channels as arguments, or raise --memory`,
       );
     engine.store.receiverCounter = new ScriptReceivers(
       this.subscriptions,

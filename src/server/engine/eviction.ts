@@ -87,10 +87,11 @@ export class Eviction {
   /** Bytes that keys and values may take. */
   get limit(): number {
     const maxmemory = Number(this.#options.store.setting('maxmemory'));
-    return Math.min(this.#heapLimit, maxmemory === 0 ? Infinity : maxmemory);
+    return Math.min(this.heapLimit, maxmemory === 0 ? Infinity : maxmemory);
   }
 
-  get #heapLimit(): number {
+  /** The data limit, regardless of `maxmemory`. */
+  get heapLimit(): number {
     const { store, heap, pendingBytes } = this.#options;
     // At least 1, because a limit of 0 would mean unlimited.
     return heap === null ? Infinity : Math.max(1, heap.limit(store.bytes + pendingBytes()));
@@ -125,7 +126,7 @@ export class Eviction {
   dataLimits(): DataLimits {
     const { store, heap } = this.#options;
     if (heap === null) return NO_DATA_LIMITS;
-    const fullBytes = Math.floor(Math.min(this.#heapLimit, NO_DATA_LIMITS.fullBytes - heap.reserve));
+    const fullBytes = Math.floor(Math.min(this.heapLimit, NO_DATA_LIMITS.fullBytes - heap.reserve));
     // A store with keys to evict never counts as full, only as exhausted.
     if (!this.#evictsForHeap && mayEvict(store, store.meta)) return { fullBytes, exhaustedBytes: fullBytes };
     // The pages that eviction frees count as used until V8 collects them.
@@ -140,7 +141,7 @@ export class Eviction {
   allowance(expected = 0): Allowance | null {
     const { store, heap, pendingBytes } = this.#options;
     if (heap === null) return null;
-    const ceiling = this.#heapLimit + heap.reserve - expected;
+    const ceiling = this.heapLimit + heap.reserve - expected;
     const deleted = heap.deletedOffHeap(store.bytes);
     return allowanceFor(store.bytes, pendingBytes(), ceiling - deleted, heap.offHeap - deleted);
   }
@@ -198,7 +199,7 @@ export class Eviction {
       (arg, index) => index >= 2 && index % 2 === 0 && arg.toLowerCase() === 'maxmemory',
     );
     const parsed = at === -1 ? undefined : settings.get('maxmemory')?.parse(args[at + 1] ?? '');
-    const limit = Math.floor(this.#heapLimit);
+    const limit = Math.floor(this.heapLimit);
     if (parsed === undefined || !('value' in parsed) || Number(parsed.value) <= limit) return null;
     return settingError(
       args[at] ?? '',

@@ -13,7 +13,7 @@ import {
 } from '../../store/replicated/subscriber-table.ts';
 import type { SubscriptionView } from './subscriptions.ts';
 
-/** The table may take this share of the data limit, and at most this much. */
+/** The table may take this share of the data limit, which the reserve covers, and at most this much. */
 const LIMIT_SHARE = 1 / 16;
 const TABLE_BYTES_MAX: number = 32 * 1024 * 1024;
 /** Changes are collected until they take as much memory as the table, but at least up to this size. */

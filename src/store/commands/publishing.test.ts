@@ -87,11 +87,11 @@ test('a script counts the subscribers of a name that it builds, on every node an
     ]);
 });
 
-test('the table of subscribers counts as data and in the digest', () => {
+test('the table of subscribers counts in the digest, but not as data', () => {
   const harness = new Harness();
   const empty = [0, harness.store.digest()];
   harness.updateSubscribers({ isComplete: true, counts: COUNTS });
-  expect(harness.store.bytes).toBeGreaterThan(0);
+  expect(harness.store.bytes).toBe(0);
   expect(harness.store.digest()).not.toBe(empty[1]);
   harness.updateSubscribers(NO_SUBSCRIBERS);
   expect([harness.store.bytes, harness.store.digest()]).toEqual(empty);

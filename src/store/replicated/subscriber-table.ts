@@ -1,7 +1,10 @@
 /**
  * A copy of the numbers of subscribers, for scripts. A script can act on the reply of PUBLISH or PUBSUB for a
  * name that it builds, so every node must give it the same number. The leader brings the copy up to date in
- * the entries that need it: see `server/pubsub/script-receivers.ts`. Its memory counts as data.
+ * the entries that need it: see `server/pubsub/script-receivers.ts`.
+ *
+ * Its memory does not count as data, because subscribers must not cause evictions or rejected writes. The
+ * leader limits it instead.
  *
  * ```
  * record := (space  name  count)*
@@ -12,7 +15,7 @@ import { literalPrefixOf, MATCH_STEPS, matchesGlob } from '../base/glob.ts';
 import { LinkedMap } from '../base/linked-map.ts';
 import { meter } from '../base/meter.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../base/prefix-index.ts';
-import { type DigestTerm, digestTermsOf, type Memory, type StateKind, type StateRecord } from './kind.ts';
+import { type DigestTerm, digestTermsOf, type StateKind, type StateRecord } from './kind.ts';
 
 /**
  * Channels, patterns and shard channels are three separate namespaces. The log names each by its position.
@@ -85,26 +88,23 @@ export class SubscriberTable implements StateKind {
     return false;
   };
 
-  update({ isComplete, counts }: SubscriberUpdate, memory: Memory): void {
+  update({ isComplete, counts }: SubscriberUpdate): void {
     if (isComplete) {
       for (const space of SPACES) this.#counts[space].clear();
       this.#patterns = new PrefixIndex();
-      memory.bytes -= this.bytes;
       this.size = this.bytes = 0;
     }
-    for (const count of counts) this.#set(count, memory);
+    for (const count of counts) this.#set(count);
   }
 
-  #set([space, name, count]: SubscriberCount, memory: Memory): void {
+  #set([space, name, count]: SubscriberCount): void {
     const counts = this.#counts[space];
     const { size } = counts;
     if (count === 0) counts.delete(name);
     else counts.set(name, count);
     const added = counts.size - size;
-    const bytes = added * tableBytesOf(space, name);
     this.size += added;
-    this.bytes += bytes;
-    memory.bytes += bytes;
+    this.bytes += added * tableBytesOf(space, name);
     if (space !== 'patterns') return;
     if (added > 0) this.#patterns.add(literalPrefixOf(name), name);
     if (added < 0) this.#patterns.delete(literalPrefixOf(name), name);
@@ -127,8 +127,8 @@ export class SubscriberTable implements StateKind {
     return records;
   }
 
-  restore(reader: ByteReader, _type: number, memory: Memory): void {
-    while (reader.remaining > 0) this.#set(readCount(reader), memory);
+  restore(reader: ByteReader): void {
+    while (reader.remaining > 0) this.#set(readCount(reader));
   }
 
   digest(): Iterable<DigestTerm> {

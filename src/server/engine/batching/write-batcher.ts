@@ -319,7 +319,7 @@ export class WriteBatcher {
     const counter = store.receiverCounter;
     if (format >= FORMAT_OF.scriptReceivers && counter?.isCurrent(format) === false) {
       addScripts(counter, requests);
-      upkeep.push(...counter.take(format, eviction.limit));
+      upkeep.push(...counter.take(format, eviction.heapLimit));
     }
     // A batch of one huge request is already as large as an entry may be.
     if (batch.bytes <= BATCH_BYTES_MAX) {
