@@ -301,7 +301,7 @@ export class StateMachine extends StoreState {
     const { writeNumber } = databases;
     const ordinal = this.#ordinal;
     const written = this.#written;
-    const { last } = this.replicated.scriptClock;
+    if (command.direct === undefined) this.replicated.scriptClock.save();
     const isDirect =
       !this.#isDryRun &&
       isBounded(command, args, allowance.dataBytes - databases.bytes) &&
@@ -321,8 +321,7 @@ export class StateMachine extends StoreState {
       budget.pause(databases);
     } catch (error) {
       databases.writeNumber = writeNumber;
-      // The library does not log an aborted command.
-      this.replicated.scriptClock.last = last;
+      if (command.direct === undefined) this.replicated.scriptClock.rollBack();
       return this.#rollBack(error, reply, ordinal, written);
     }
     return this.#commit(reply);
@@ -457,10 +456,12 @@ export class StateMachine extends StoreState {
     const written = this.#written;
     budget.begin(allowance, this.databases, stepLimitOf(this.writes));
     this.databases.undo.open();
+    this.replicated.scriptClock.save();
     let isKept: boolean;
     try {
       isKept = this.#runCalls(calls, budget.buffer, observer, first);
     } catch (error) {
+      this.replicated.scriptClock.rollBack();
       return this.#rollBack(error, reply, ordinal, written);
     }
     if (isKept && passed === null) return this.#commit(reply);

@@ -19,10 +19,21 @@ export class ScriptClock implements StateKind {
   readonly recordCount = 0;
   /** The latest value so far; 0 if there was none. */
   last = 0;
+  #saved = 0;
 
   /** Advances by at least a microsecond, and to at least `earliest`. Returns the new value. */
   advance(earliest: number): number {
     return (this.last = Math.max(this.last + 1, earliest));
+  }
+
+  /** Call before a request. */
+  save(): void {
+    this.#saved = this.last;
+  }
+
+  /** An aborted request must leave no trace, because the library does not log it. */
+  rollBack(): void {
+    this.last = this.#saved;
   }
 
   records(): StateRecord[] {

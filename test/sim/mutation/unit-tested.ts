@@ -188,7 +188,7 @@ export const UNIT_TESTED: readonly TestedMutation[] = [
     name: 'script-clock-rollback',
     fault: "the library's log replays to other times after an aborted script",
     file: 'store/state-machine.ts',
-    find: '      this.replicated.scriptClock.last = last;\n',
+    find: 'if (command.direct === undefined) this.replicated.scriptClock.rollBack();',
     replace: '',
     test: 'test/suites/unit/shared-entry.test.ts',
     title: 'not advanced by an aborted script',
