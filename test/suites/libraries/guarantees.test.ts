@@ -234,7 +234,7 @@ const GUARANTEES: Readonly<Record<string, (server: Address) => Promise<void>>> =
     );
     expect(sent.filter((ids) => ids.join() !== ids.toSorted().join()).length, 'senders out of order').toBe(0);
     const received = await takeTurns(queues, (queue) => queue.popMessageAsync({ qname }));
-    expect(received.map((each) => ('id' in each ? each.id : '')).sort()).toEqual(sent.flat().sort());
+    expect(received.map((each): string => ('id' in each ? each.id : '')).sort()).toEqual(sent.flat().sort());
   },
 };
 
