@@ -13,8 +13,18 @@ const RETRIES_WHILE_DOWN = 2;
 /** No retry starts later than this after the first attempt. */
 const RETRY_MS_MAX = 90_000;
 
-/** Errors with a 4xx status that another attempt may not get. The SDK corrects a skewed clock itself. */
-const TRANSIENT_CODES = new Set(['RequestTimeout', 'RequestTimeTooSkewed', 'BadDigest', 'ExpiredToken']);
+/**
+ * Errors that another attempt may not get, whatever their status. They can also come from the services that
+ * provide credentials and encryption keys, as `KMS.ThrottlingException` does.
+ */
+const TRANSIENT_CODES: readonly RegExp[] = [
+  /Throttl|^(?:SlowDown|TooManyRequests|(?:Request|Bandwidth)?LimitExceeded|ProvisionedThroughputExceeded)/,
+  // Another request for the same object is in progress.
+  /^(?:OperationAborted|ConditionalRequestConflict|PriorRequestNotComplete|TransactionInProgress)/,
+  /^(?:RequestTimeout|IncompleteBody|BadDigest|IDPCommunicationError)/,
+  // The SDK corrects a skewed clock and renews credentials itself.
+  /^(?:RequestTimeTooSkewed|ExpiredToken)$/,
+];
 const TRANSIENT_STATUSES = new Set([408, 429, 500, 502, 503, 504]);
 
 export function isTransient(error: unknown): boolean {
@@ -22,7 +32,7 @@ export function isTransient(error: unknown): boolean {
   const status = (error as { $metadata?: { httpStatusCode?: number } }).$metadata?.httpStatusCode;
   // Without an error status, the connection or the body has failed.
   if (status === undefined || status < 300) return true;
-  return TRANSIENT_STATUSES.has(status) || TRANSIENT_CODES.has(error.name);
+  return TRANSIENT_STATUSES.has(status) || TRANSIENT_CODES.some((code) => code.test(error.name));
 }
 
 export class Retries {

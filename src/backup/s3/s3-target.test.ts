@@ -46,6 +46,32 @@ test('objects and parts carry the Content-MD5 that Object Lock requires', async 
   expect([...bucket.objects.values()].map(({ length }) => length)).toEqual([0, PART_BYTES + 1]);
 });
 
+test.each([
+  'Throttling',
+  'ThrottlingException',
+  'ThrottledException',
+  'RequestThrottledException',
+  'KMS.ThrottlingException',
+  'TooManyRequestsException',
+  'RequestLimitExceeded',
+  'SlowDown',
+  'BandwidthLimitExceeded',
+  'LimitExceededException',
+  'ProvisionedThroughputExceededException',
+  'OperationAborted',
+  'ConditionalRequestConflict',
+  'PriorRequestNotComplete',
+  'TransactionInProgressException',
+  'RequestTimeoutException',
+  'IncompleteBody',
+  'IDPCommunicationError',
+])('a write is retried after %s, although its status blames the client', async (code) => {
+  const { bucket, target } = await start();
+  bucket.intercept = inTurn((call) => reject(call, 400, code));
+  await target.write('file', [Buffer.from('text')]);
+  expect(String(bucket.objects.get('file'))).toBe('text');
+});
+
 test('a multipart upload survives a series of transient errors, and repeats no finished part', async () => {
   const { bucket, target } = await start();
   const tooMany = (call: Call): boolean => reject(call, 429, 'TooManyRequests');
