@@ -22,10 +22,10 @@ export interface FileSystem {
   readonly freeBytes: number;
 }
 
+/** One device is not enough: a directory with a project quota has less free space, which is its own. */
 export function shareSpace(one: FileSystem, other: FileSystem): boolean {
-  if (one.device === other.device) return true;
-  const isPooled = POOLED_TYPES.has(one.type) || POOLED_TYPES.has(other.type);
-  return isPooled && Math.abs(one.freeBytes - other.freeBytes) <= TOLERANCE_BYTES;
+  const mayShare = one.device === other.device || POOLED_TYPES.has(one.type) || POOLED_TYPES.has(other.type);
+  return mayShare && Math.abs(one.freeBytes - other.freeBytes) <= TOLERANCE_BYTES;
 }
 
 async function fileSystemOf(path: string): Promise<FileSystem> {
