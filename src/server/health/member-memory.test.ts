@@ -34,3 +34,16 @@ test.each([
 test('a full cluster asks a smaller node for no more memory than its voters have', () => {
   expect(leaderWith(USUAL, USUAL / 2, true).shortage(LEARNER)).toContain('--memory 384mb');
 });
+
+test.each([
+  ['less memory than agreed', USUAL / 2, true],
+  ['the agreed memory', USUAL, false],
+  ['more memory than agreed', 2 * USUAL, false],
+])('whether the limit of a node with %s is too small to evict for', (_, capacity, expected) => {
+  const memory = new MemberMemory({
+    self: 'n1',
+    heap: { bytes: capacity },
+    notes: { agreedCapacity: USUAL },
+  } as unknown as MemberMemoryOptions);
+  expect(memory.isLimitUndersized).toBe(expected);
+});

@@ -29,6 +29,9 @@ export class EngineNode {
   readonly proposals: Uint8Array[] = [];
   readonly log: Uint8Array[] = [];
   readonly rounds: number[] = [];
+  /** The rounds that were asked to use the read lease. */
+  readonly leasedRounds: Set<number> = new Set();
+  hasReadLease = false;
   isLeading = true;
   hasPeers = false;
   isDiskBusy = false;
@@ -55,7 +58,11 @@ export class EngineNode {
           if (reason !== null) this.requests.rejected(id, reason);
           else this.requests.proposed(id, store.appliedIndex + proposals.push(payload), 1);
         },
-        read: (id) => this.rounds.push(id),
+        hasReadLease: () => this.hasReadLease,
+        read: (id, isLeased) => {
+          this.rounds.push(id);
+          if (isLeased) this.leasedRounds.add(id);
+        },
       },
     });
   }

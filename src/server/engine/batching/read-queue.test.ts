@@ -23,3 +23,19 @@ test.for([
   node.run();
   expect(client.completed).toBe(SLOW_ROUNDS_MIN + 3);
 });
+
+test.each([
+  [['GET a', 'GET b'], true],
+  [['GET a', 'KVORUM.LOCKINFO lock'], false],
+  [['KVORUM.LOCKINFO lock', 'GET a'], false],
+])('whether the reads %j share the lease instead of a round', (lines, isLeased) => {
+  const node = new EngineNode();
+  node.hasReadLease = true;
+  for (const line of lines) {
+    const client = new RecordingClient();
+    Object.assign(client.identity, { userName: 'default' });
+    node.requests.submit('read', requestOf(line, client));
+  }
+  node.clock.pass(10);
+  expect(node.rounds.map((id) => node.leasedRounds.has(id))).toEqual([isLeased]);
+});
