@@ -114,7 +114,7 @@ const SERVER_ORDER: readonly string[] = [
 
 /** The same for `src/store`. Each file at its root has a place of its own. */
 const STORE_ORDER: readonly string[] = [
-  'base errors.ts entry-format.ts reply.ts tree-reply.ts recording.ts key-specs.ts script-budget.ts',
+  'base limit-errors.ts errors.ts entry-format.ts reply.ts tree-reply.ts recording.ts key-specs.ts script-budget.ts',
   'slots json types rdb keyspace replicated transactions shard',
   'replicated-state.ts context.ts command.ts',
   'arity.ts scope.ts estimate.ts budget.ts lease-effects.ts slot-locks.ts waiting-calls.ts',

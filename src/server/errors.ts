@@ -5,6 +5,8 @@
  */
 import type { NodeId } from '../raft/types.ts';
 import type { NodeAddress, NodeStatus } from './status.ts';
+import { limitText } from '../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from './limit-errors.ts';
 
 /** The values of the label `reason` of `kvorum_refused_requests_total`. */
 export const REJECTION_REASONS = [
@@ -345,5 +347,5 @@ export function versionError(error: string | null, rises: boolean): string | nul
 
 /** `version`: of a cluster that has only database 0. */
 export function noDatabasesAt(version: number): string {
-  return `ERR DB index is out of range: a cluster of version ${version} has only database 0; upgrade all nodes, then run kvorum cluster finalize`;
+  return limitText(NODE_LIMIT_ERRORS.noDatabases, version);
 }

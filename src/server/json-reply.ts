@@ -11,6 +11,8 @@ import { doubleText, WHOLE_MAX } from '../store/base/double.ts';
 import { heapBytes } from '../memory/heap.ts';
 import { type ReplyLimit, SHORT_REPLY_BYTES } from './reply-limit.ts';
 import { TreeReply } from '../store/tree-reply.ts';
+import { limitParts } from '../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from './limit-errors.ts';
 
 /** A reply is on the heap twice, as values and as text. Encoded as base64 it must still fit into a string. */
 export const JSON_BYTES_MAX: number = Math.min(380 * 2 ** 20, Math.floor(heapBytes() / 8));
@@ -61,8 +63,8 @@ export class JsonReply extends TreeReply<Json> {
   /** The reply when it is an error as a whole. */
   get failure(): ReplyError | null {
     if (!this.#tooLong) return this.#error;
-    const message = `the request was run, but its reply takes more than ${this.#bytesMax} bytes as JSON, alone or with others at the same time; request less data`;
-    return { code: 'TOOLONG', message };
+    const [code, message] = limitParts(NODE_LIMIT_ERRORS.jsonReply, this.#bytesMax);
+    return { code, message };
   }
 
   /** The size of the reply if it was dropped only because of other replies or its `limit`; otherwise 0. */

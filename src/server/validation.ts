@@ -7,6 +7,8 @@
 import { createRequire } from 'node:module';
 import type AjvCompiler from '@fastify/ajv-compiler';
 import type { FastifySchemaCompiler, FastifySchemaValidationError, FastifyServerOptions } from 'fastify';
+import { limitMessage } from '../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from './limit-errors.ts';
 
 /**
  * By default fastify drops unknown fields and converts values of other types: a misspelt "learner" would add
@@ -39,7 +41,7 @@ const compileLazily: FastifySchemaCompiler<object> = (route) => {
     validateLazily.errors = validate.errors ?? null;
     for (const error of validate.errors ?? []) {
       if (isLimitError(error))
-        error.message = limitMessage(error, route.httpPart, route.schema as Schema, data);
+        error.message = rangeMessage(error, route.httpPart, route.schema as Schema, data);
       if (route.httpPart === 'querystring') addDescription(error, route.schema as Schema);
     }
     return valid;
@@ -53,7 +55,7 @@ export function isLimitError({ keyword }: FastifySchemaValidationError): boolean
 }
 
 /** The `title` of a list's schema names its items. */
-function limitMessage(
+function rangeMessage(
   { keyword, instancePath, params }: FastifySchemaValidationError,
   part: string | undefined,
   { properties }: Schema,
@@ -68,7 +70,7 @@ function limitMessage(
   if (!Array.isArray(value)) return `${subject} is ${Number(value)}; use ${bound}`;
   const title = properties?.[name]?.['title'];
   return typeof title === 'string'
-    ? `the request has ${value.length} ${title}; send ${bound} at a time`
+    ? limitMessage(NODE_LIMIT_ERRORS.items, value.length, title, bound)
     : `${subject} has ${value.length} items; send ${bound}`;
 }
 

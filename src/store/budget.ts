@@ -30,6 +30,7 @@ import type { Context } from './context.ts';
 import { FORMAT_OF } from './entry-format.ts';
 import type { DataLimits } from './replicated/memory.ts';
 import { REQUEST_LIMIT_DEFAULT, REQUEST_LIMIT_SETTING } from './replicated/settings.ts';
+import { LIMIT_ERRORS, limitText } from './limit-errors.ts';
 
 /** The memory budget that a request gets even when the node's memory is full. */
 export const REQUEST_BYTES_MIN: number = 4 * 2 ** 20;
@@ -273,7 +274,7 @@ export class WriteBudget {
     if (reason === 'work') return tooManyWriteSteps(this.#stepsMax);
     if (reason !== 'data') return text;
     const size = Math.ceil(this.#dataMax + missingBytes);
-    return `OOM the request makes the data grow to ${size} bytes, and there is room for ${this.#dataMax}; not applied. ${REMEDY}`;
+    return limitText(LIMIT_ERRORS.dataGrowth, size, this.#dataMax, REMEDY);
   }
 }
 
@@ -365,11 +366,11 @@ export function tooManyReadSteps(stepsMax: number): string {
 }
 
 function stoppedAfter(steps: number): string {
-  return `ERR the request was stopped after ${steps} steps, the most that one request may take`;
+  return limitText(LIMIT_ERRORS.requestSteps, steps);
 }
 
 function needsMore(bytes: number): string {
-  return `OOM the request needs more than the ${bytes} bytes of memory that are free for it`;
+  return limitText(LIMIT_ERRORS.requestMemory, bytes);
 }
 
 /**

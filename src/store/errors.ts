@@ -1,4 +1,6 @@
 /** Error replies shared by several commands. They match Redis 7.0 exactly, because clients compare them. */
+import { LIMIT_ERRORS, limitText } from './limit-errors.ts';
+
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
 export const SYNTAX_ERROR = 'ERR syntax error';
 export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
@@ -6,7 +8,7 @@ export const NOT_A_FLOAT = 'ERR value is not a valid float';
 export const NO_SUCH_KEY = 'ERR no such key';
 export const INDEX_OUT_OF_RANGE = 'ERR index out of range';
 export const SAME_OBJECT = 'ERR source and destination objects are the same';
-export const STRING_TOO_LONG = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)';
+export const STRING_TOO_LONG: string = limitText(LIMIT_ERRORS.stringTooLong);
 
 /** For scripts. The server uses the same text for commands that it rejects itself. */
 export const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -54,5 +56,4 @@ export function rejectionOf(run: () => void): string | null {
   }
 }
 
-export const SUBSCRIBERS_UNKNOWN =
-  'ERR this script can count subscribers only for its keys and arguments, because there are too many channels or its text does not name PUBSUB. Pass the channel as an argument.';
+export const SUBSCRIBERS_UNKNOWN: string = limitText(LIMIT_ERRORS.subscribersUnknown);

@@ -33,6 +33,7 @@ import type { Environment, Prepared, PreparedWrite } from './transactions/prepar
 import { mayUseAnySlot } from './slot-locks.ts';
 import type { TransactionTable } from './transactions/table.ts';
 import { footprintOf, KeyList } from './slots/footprint.ts';
+import { LIMIT_ERRORS, limitText } from './limit-errors.ts';
 
 /** A transaction as `StateMachine.executeTransaction` receives it, without its `kvorum.prepare`. */
 export interface TrialRequest {
@@ -290,7 +291,7 @@ function requestError({ slots }: Prepare, { calls, watches }: TrialRequest): str
     return 'ERR a watched key is outside of the slots of the transaction';
   const call = calls.find((each) => decidesOutcome(each.command) && !isConfined(each, slots));
   if (call === undefined) return null;
-  return `ERR '${call.command.name.replace('|', ' ')}' is not allowed in a transaction across shards`;
+  return limitText(LIMIT_ERRORS.notAcrossShards, call.command.name.replace('|', ' '));
 }
 
 function isConfined(call: Call, slots: Prepare['slots']): boolean {

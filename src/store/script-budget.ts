@@ -7,13 +7,13 @@
  */
 import { LruTable } from './base/lru-table.ts';
 import { meter } from './base/meter.ts';
+import { LIMIT_ERRORS, limitText } from './limit-errors.ts';
 
 /** Limits of the engine's image cache: the number of images, and their total size. */
 export const IMAGES_MAX = 256;
 export const IMAGE_BYTES_MAX: number = 32 * 1024 * 1024;
 const ENTRY_STEPS_MAX = 2_000_000_000;
-export const ENTRY_FULL =
-  'BUSY other scripts sent at the same time took too many steps; this one was not run. Send it again.';
+export const ENTRY_FULL: string = limitText(LIMIT_ERRORS.scriptQueue);
 
 /** The variant of {@link ENTRY_FULL} for log format 8 and later, where the whole request is rolled back. */
 export const ENTRY_FULL_NOT_APPLIED: string = ENTRY_FULL.replace(

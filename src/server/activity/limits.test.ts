@@ -1,4 +1,3 @@
-import { globSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { allowanceWith } from '../../store/budget.ts';
 import { tooNew } from '../../store/encoding/logged.ts';
@@ -7,7 +6,7 @@ import { noReply } from '../../store/reply.ts';
 import { call, Harness } from '../../store/testing/harness.ts';
 import { ERRORS, errorText, unknownCommand } from '../errors.ts';
 import { RequestParser } from '../resp/parser.ts';
-import { type LimitCause, limitOf, LIMITS } from './limits.ts';
+import { type LimitCause, LIMIT_TEMPLATES, limitOf } from './limits.ts';
 
 const LOOP = 'while true do end';
 const LARGE_TABLE = "local t = {} for i = 1, 100 do t[i] = string.rep(string.rep('x', 1000), 1000) .. i end";
@@ -47,8 +46,7 @@ function parserError(): string | null {
   return parser.error;
 }
 
-/** The errors that are put together from several strings. Each has the end of its text in the table. */
-const COMPOSED: readonly (readonly [string, LimitCause, () => string | null])[] = [
+const REAL_ERRORS: readonly (readonly [string, LimitCause, () => string | null])[] = [
   ['request longer than {n} bytes', 'request_size', parserError],
   ['{name} was stopped after {n} steps', 'script_steps', () => errorOf('EVAL', LOOP, '0')],
   ['{n} steps outside of commands', 'script_compute', computeError],
@@ -62,39 +60,32 @@ const COMPOSED: readonly (readonly [string, LimitCause, () => string | null])[] 
   ['FUNCTION LOAD timeout', 'fixed_limit', () => errorOf('FUNCTION', 'LOAD', `#!lua name=a\n${LOOP}`)],
   ['not allowed from script', 'not_in_script', () => errorOf('EVAL', "redis.call('SUBSCRIBE', 'a')", '0')],
   ['that are free for it', 'request_memory', () => errorOf('SETRANGE', 'a', '100000000', 'x')],
+  ['(proto-max-bulk-len)', 'fixed_limit', () => errorOf('SETRANGE', 'a', '1000000000', 'x')],
+  [
+    'at most {n} leases',
+    'fixed_limit',
+    () => errorOf('KVORUM.LEASE', 'MRENEW', ...'1'.repeat(10_001).split('')),
+  ],
   ['which has {n}', 'cluster_version', () => tooNew(call('JSON.SET', 'a', '$', '1'), 3)],
 ];
-/** Starts of texts that a caller adds to the rest. */
-const PREFIX =
-  /^(?:failed Request body is too large|ERR '\{name\}' |ERR Error registering functions: ERR the code |\w+ )/;
 
-test.each(COMPOSED)('the real error "… %s" has the cause %s', (_end, cause, produce) => {
+test.each(REAL_ERRORS)('the real error "… %s" has the cause %s', (_end, cause, produce) => {
   const error = produce() ?? '';
   expect(limitOf(error)?.cause, error).toBe(cause);
 });
 
-test('every other text of the table is still in the sources', () => {
-  const sources = globSync('src/{server,store}/**/*.ts')
-    .filter((path) => !/\.test\.ts$|activity.limits\.ts$/.test(path))
-    .map((path) => readFileSync(path, 'utf8').replaceAll(/\$\{[^}]*\}/g, '{}'))
-    .join('');
-  const missing = Object.values(LIMITS)
-    .flatMap(({ errors }) => errors.filter((error) => typeof error === 'string'))
-    .filter((text) => !COMPOSED.some(([end]) => text.endsWith(end)))
-    .filter((text) => !sources.includes(text.replace(PREFIX, '').replaceAll(/\{\w+\}/g, '{}')));
-  expect(missing).toEqual([]);
-});
-
 function filled(text: string): string {
-  return text.replace('{COMMAND}', 'GET').replaceAll(/\{\w+\}/g, '7');
+  return text
+    .replace('{COMMAND}', 'GET')
+    .replace('{script}', 'script: 7')
+    .replaceAll(/\{\w+\}/g, '7');
 }
 
 test('no text is shadowed by that of another cause', () => {
-  for (const [cause, { errors }] of Object.entries(LIMITS))
-    for (const error of errors) {
-      const detail = filled(typeof error === 'string' ? error : errorText(error));
-      expect(limitOf(detail)).toEqual({ cause, detail });
-    }
+  for (const [cause, text] of LIMIT_TEMPLATES) {
+    const detail = filled(text);
+    expect(limitOf(detail)).toEqual({ cause, detail });
+  }
 });
 
 test('every error of a node is a limit, except those of failovers, migrations and logins', () => {

@@ -13,6 +13,8 @@ import { HttpError } from '../http/errors.ts';
 import type { Json } from '../json-reply.ts';
 import { show, submitTransaction } from '../http/submission.ts';
 import { awaitVersion } from '../health/upgrade.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 export interface Conditional {
   readonly conditions: readonly Condition[];
@@ -66,7 +68,6 @@ export async function requireVersion({ engine }: Caller, command: DataCommand): 
   if (isEarly())
     throw new HttpError(
       503,
-      'version',
-      `this route needs cluster version ${command.clusterVersion}, but the cluster has version ${engine.store.format}: upgrade and start all nodes, then run kvorum cluster finalize`,
+      ...limitParts(NODE_LIMIT_ERRORS.routeTooNew, command.clusterVersion ?? 0, engine.store.format),
     );
 }

@@ -26,6 +26,8 @@ import {
 import { Ranking } from '../ranking.ts';
 import type { KeyRpcRequest, ShardResult } from '../shards/key-rpc.ts';
 import type { ShardNode } from '../shards/node.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** The size of the names that gives a range a load of 1. */
 const RANGE_BYTES = 2 ** 19;
@@ -140,8 +142,7 @@ async function scanNames(context: ScanContext, query: NamesQuery): Promise<Names
     const isSpared = query.type === '' && entry.type === 'lock';
     if (query.purpose === 'delete' && (isSpared || !permits(context, DEL, key))) return;
     bytes += key.length + NAME_OVERHEAD_BYTES;
-    if (bytes > bytesMax)
-      throw new HttpError(502, 'TOOLONG', 'the names of these keys are too long to list; use kvorum repl');
+    if (bytes > bytesMax) throw new HttpError(502, ...limitParts(NODE_LIMIT_ERRORS.listedNames));
     keys.push([key, store.databases.at(database).versionOf(entry)]);
   });
   return { matched, load: Math.max(load, bytes / RANGE_BYTES), keys };

@@ -22,6 +22,8 @@ import { cursorBetween, cursorGone, findKeyOfCursor } from './cursor.ts';
 import { KeyOwners } from './owners.ts';
 import { mayRead, requireReadableStore, requirePermission, type Route, withHeadRoutes } from './route.ts';
 import { DATABASE, BYTES, CONSISTENCY, having, listOf, orNull, problems, text, VERSION } from './schemas.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const ITEMS_MAX = 10_000;
 /** A page ends early at this size, or after scanning this many keys. */
@@ -224,11 +226,7 @@ export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcReque
   let bytes = 0;
   const isFull = (key: string): boolean => {
     if (key.length > SHARED_KEY_BYTES_MAX)
-      throw new HttpError(
-        502,
-        'TOOLONG',
-        `a key has ${key.length} bytes, and this request supports at most ${SHARED_KEY_BYTES_MAX}; use SCAN with POST /v1/command`,
-      );
+      throw new HttpError(502, ...limitParts(NODE_LIMIT_ERRORS.listedKey, key.length, SHARED_KEY_BYTES_MAX));
     return items.length === limit || bytes >= rpc.bytes;
   };
   const end = walk(orderOf(database), rpc, isFull, (key) => {

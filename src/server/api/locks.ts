@@ -15,6 +15,8 @@ import { RAW_TYPE } from './read-key.ts';
 import { type ApiServices, reserveMemory, type Route } from './route.ts';
 import { BYTES, DATABASE, having, IDEMPOTENCY, listOf, OF_WRITES, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const PATH = '/v1/locks';
 const ONE_PATH = `${PATH}/:name`;
@@ -194,11 +196,7 @@ async function waitFor(
 ): Promise<Json> {
   const call = await admitCall(caller, items);
   if (lockRequests.waiting >= lockRequests.max)
-    throw new HttpError(
-      503,
-      'BUSY',
-      `${lockRequests.max} requests wait for locks at this node; use another node`,
-    );
+    throw new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.lockRequests, lockRequests.max));
   const bytes = REQUEST_BYTES + lockWaiterBytes(call.args);
   reserveMemory(memory, caller.reply.raw, bytes, 'another request that waits for a lock');
   // The connection would count as idle during the longest wait. Its next request restores the timeout.

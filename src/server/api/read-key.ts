@@ -29,6 +29,8 @@ import {
 } from './route.ts';
 import { DATABASE, CONSISTENCY, having, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 export const KEY_PATH = '/v1/kv/:key';
 export const RAW_TYPE = 'application/octet-stream';
@@ -224,8 +226,7 @@ export function keyForShard(
   if (end - start <= BUFFERED_REPLY_BYTES_MAX) return within(end - start, () => found.slice(start, end));
   throw new HttpError(
     502,
-    'TOOLONG',
-    `${end - start} bytes are more than the ${BUFFERED_REPLY_BYTES_MAX} that can be fetched from another shard in one request; read them with Range, or at a node of the shard ${store.shard.name}`,
+    ...limitParts(NODE_LIMIT_ERRORS.otherShardBytes, end - start, BUFFERED_REPLY_BYTES_MAX, store.shard.name),
   );
 }
 
@@ -290,11 +291,7 @@ function send(caller: Caller, services: ApiServices, key: string, found: Found |
   if (found.facts.isString) return sendString(caller, services, found);
   if (request.method === 'HEAD') return reply.type('application/json').send();
   if (size <= COLLECTION_BYTES_MAX) return services.longResponses.sendJson(reply, [found.json()]);
-  throw new HttpError(
-    502,
-    'TOOLONG',
-    `the ${type} takes ${size} bytes unpacked, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE, JSON.GET`,
-  );
+  throw new HttpError(502, ...limitParts(NODE_LIMIT_ERRORS.collectionSize, type, size, COLLECTION_BYTES_MAX));
 }
 
 async function sendString(

@@ -11,6 +11,8 @@ import { MergedWatcher } from './merged-watcher.ts';
 import { KeyOwners } from './owners.ts';
 import { mayRead, requireReadableStore, requirePermission, reserveMemory, type Route } from './route.ts';
 import { DATABASE, having, problems, text } from './schemas.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const EVENTS_TYPE = 'text/event-stream';
 /** Measured heap of an idle watcher, besides its connection and the text of its request. */
@@ -81,11 +83,7 @@ export const watchRoute: Route = {
     const owners = KeyOwners.of(caller);
     const watchersMax = owners === null ? WATCHERS_MAX : MERGED_WATCHERS_MAX;
     if (streams.size >= watchersMax)
-      throw new HttpError(
-        503,
-        'BUSY',
-        `this node has ${watchersMax} watchers; use another node, or watch a prefix instead of many keys`,
-      );
+      throw new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.watchers, watchersMax));
     requireReadableStore(services);
     reserveMemory(
       services.memory,

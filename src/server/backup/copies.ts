@@ -20,6 +20,8 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import { HEADROOM_BYTES } from '../../memory/headroom.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** Maximum number of concurrent copies for clients. A scheduled backup does not count. */
 export const COPIES_MAX = 2;
@@ -132,10 +134,7 @@ export class Copies {
 
   async #counted(run: () => Promise<void>): Promise<void> {
     if (this.#clientCopies >= COPIES_MAX)
-      throw new CopyRejected(
-        'BUSY',
-        `this node is sending ${COPIES_MAX} backups already; ask another node, or retry later`,
-      );
+      throw new CopyRejected(...limitParts(NODE_LIMIT_ERRORS.backupCopies, COPIES_MAX));
     this.#clientCopies += 1;
     try {
       await run();

@@ -7,6 +7,8 @@ import { needMemory } from './need-memory.ts';
 import { prefixBytes, type Tracker, type TrackingOptions } from '../pubsub/tracking.ts';
 import { type SubcommandSpec, withDefaults } from './container.ts';
 import { asSet, writeValue } from './reply-value.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const shared = {
   consistency: 'node',
@@ -63,9 +65,7 @@ function track(connection: ClientConnection, args: readonly string[], reply: Rep
   switch ((args[2] ?? '').toLowerCase()) {
     case 'on': {
       if (connection.port.proxy && connection.port.shards?.isSharded === true)
-        rejectWith(
-          'ERR a proxy does not learn of changes in other shards; track keys with a cluster client, at nodes without --proxy',
-        );
+        rejectWith(limitText(NODE_LIMIT_ERRORS.trackingAtProxy));
       needMemory(connection, prefixBytes(wanted.prefixes), 'more prefixes');
       const rejection = conflictOf(tracker, wanted);
       if (rejection !== null) rejectWith(rejection);

@@ -5,12 +5,17 @@
  */
 import type { LocalCommand } from './context.ts';
 import { localCommands, type SubcommandSpec } from './container.ts';
+import { LIMIT_ERRORS, limitMessage } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const REPLICATION = 'kvorum replicates only between its own nodes, through its log';
-const NO_REPLICAOF =
-  "REPLICAOF not allowed in cluster mode. Members are added and removed with 'kvorum cluster', and FAILOVER transfers leadership";
+const NO_REPLICAOF = limitMessage(NODE_LIMIT_ERRORS.replicaOf);
 const FOR_DEVELOPERS = 'it is a tool for developers of Redis';
 const SLOTS = 'slots move whole, with kvorum shard move or CLUSTER MIGRATION';
+
+function unsupported(command: string, reason: string): string {
+  return limitMessage(LIMIT_ERRORS.unsupported, command, reason);
+}
 
 /** `reason`: the text of the error, after `ERR`. */
 function absent(name: string, since: string, reason: string): SubcommandSpec {
@@ -38,7 +43,7 @@ export const notApplicableCommands: readonly LocalCommand[] = [
     'server',
     'psync',
     '2.8.0',
-    `PSYNC is not supported: ${REPLICATION}; to copy data, use redis-cli --rdb, kvorum backup or kvorum export`,
+    unsupported('PSYNC', `${REPLICATION}; to copy data, use redis-cli --rdb, kvorum backup or kvorum export`),
   ).map((command): LocalCommand => ({ ...command, databases: 'all' })),
   absentCommand('server', 'replicaof', '5.0.0', NO_REPLICAOF),
   absentCommand('server', 'slaveof', '1.0.0', NO_REPLICAOF),
@@ -46,23 +51,18 @@ export const notApplicableCommands: readonly LocalCommand[] = [
     'generic',
     'migrate',
     '2.6.0',
-    `MIGRATE is not supported: ${SLOTS}; to copy a key to another server, DUMP it here and RESTORE it there`,
+    unsupported('MIGRATE', `${SLOTS}; to copy a key to another server, DUMP it here and RESTORE it there`),
   ),
-  absentCommand(
-    'server',
-    'restore-asking',
-    '3.0.0',
-    `RESTORE-ASKING is not supported: ${SLOTS}; use RESTORE`,
-  ),
+  absentCommand('server', 'restore-asking', '3.0.0', unsupported('RESTORE-ASKING', `${SLOTS}; use RESTORE`)),
   absentCommand(
     'server',
     'debug',
     '1.0.0',
     'DEBUG command not allowed. OBJECT, MEMORY USAGE, CLIENT PAUSE, SLOWLOG and LATENCY cover its most common uses',
   ),
-  absentCommand('hyperloglog', 'pfdebug', '2.8.9', `PFDEBUG is not supported: ${FOR_DEVELOPERS}`),
-  absentCommand('hyperloglog', 'pfselftest', '2.8.9', `PFSELFTEST is not supported: ${FOR_DEVELOPERS}`),
-  absentCommand('server', 'trimslots', '8.4.0', `TRIMSLOTS is not supported: ${SLOTS}`),
+  absentCommand('hyperloglog', 'pfdebug', '2.8.9', unsupported('PFDEBUG', FOR_DEVELOPERS)),
+  absentCommand('hyperloglog', 'pfselftest', '2.8.9', unsupported('PFSELFTEST', FOR_DEVELOPERS)),
+  absentCommand('server', 'trimslots', '8.4.0', unsupported('TRIMSLOTS', SLOTS)),
 ].flat();
 
 /** Subcommands of CLUSTER, by the reason in their error. */
@@ -89,7 +89,7 @@ const CLUSTER: Readonly<Record<string, readonly string[]>> = {
 
 export const notApplicableClusterSubcommands: readonly SubcommandSpec[] = Object.entries(CLUSTER).flatMap(
   ([reason, names]) =>
-    names.map((name) => absent(name, '3.0.0', `CLUSTER ${name.toUpperCase()} is not supported: ${reason}`)),
+    names.map((name) => absent(name, '3.0.0', unsupported(`CLUSTER ${name.toUpperCase()}`, reason))),
 );
 
 const NO_MODULES =
@@ -104,6 +104,6 @@ export const notApplicableClientSubcommands: readonly SubcommandSpec[] = [
   absent(
     'import-source',
     '8.1.0',
-    'CLIENT IMPORT-SOURCE is not supported: there is no import mode; use kvorum import',
+    unsupported('CLIENT IMPORT-SOURCE', 'there is no import mode; use kvorum import'),
   ),
 ];

@@ -8,6 +8,8 @@ import { portFor } from '../status.ts';
 import type { LocalCommand, ClientConnection, PortContext, ReplicaRequest } from './context.ts';
 import { localCommands } from './container.ts';
 import { writeValue } from './reply-value.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 export const PROXY_IS_PRIMARY =
   'A [proxy](../guides/clients.md#proxy-mode---proxy) reports itself as a master, and is not listed as a replica.';
@@ -157,7 +159,7 @@ function waitForLogs(connection: ClientConnection, args: readonly string[], repl
       'ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled. Start the node with --fsync always',
     );
   else if (local === 1 && !connection.port.engine.leading && !connection.port.proxy)
-    reply.error('ERR WAITAOF cannot be used with numlocal on a node that does not lead. Ask the leader');
+    reply.error(limitText(NODE_LIMIT_ERRORS.waitAtFollower));
   else {
     const writeReply: ReplicaRequest['writeReply'] = (writer, have, isLocal) =>
       writeValue(writer, [always && isLocal ? 1 : 0, have]);

@@ -12,12 +12,13 @@ import type { ReplyWriter } from '../../store/reply.ts';
 import { type Copies, CopyRejected } from '../backup/copies.ts';
 import { localCommands } from './container.ts';
 import type { ClientConnection, LocalCommand } from './context.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const MARK_CHARS = 40;
 const ONLY_RDB =
   'kvorum has no replicas of Redis; to copy data, use redis-cli --rdb (6.2 or newer), kvorum backup or kvorum export';
-const ONE_SHARD =
-  'ERR SYNC at a proxy would return only one of the shards; use kvorum export or kvorum backup';
+const ONE_SHARD = limitText(NODE_LIMIT_ERRORS.syncAtProxy);
 const NOT_ALL_KEYS = "NOPERM 'sync' hands out all keys, and this user may not read all; it needs ~* or %R~*";
 
 /** The supported REPLCONF options that each connection has set. */
@@ -76,7 +77,7 @@ function sync(connection: ClientConnection, _args: readonly string[], reply: Rep
   const expectsAllKeys = proxy && !functionsOnly && !slots;
   if (expectsAllKeys) shards?.crossSlot.countUnsupported('sync', 'atProxy', connection, engine.now());
   const copies = connection.port.copies();
-  if (!eof || !rdbOnly || copies === null) reply.error(`ERR SYNC is not supported for replicas: ${ONLY_RDB}`);
+  if (!eof || !rdbOnly || copies === null) reply.error(limitText(NODE_LIMIT_ERRORS.syncForReplica, ONLY_RDB));
   else if (!mayCopy(connection)) reply.error(NOT_ALL_KEYS);
   else if (expectsAllKeys && shards?.isSharded === true) reply.error(ONE_SHARD);
   else connection.later(send(connection, copies, !functionsOnly));

@@ -10,6 +10,8 @@ import { type ClientMemory, CONNECTION_BYTES } from '../client-memory.ts';
 import { fail } from '../http-failure.ts';
 import type { LimitLog } from '../activity/limit-log.ts';
 import { remoteAddressOf } from '../sockets/remote-address.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** Prefix of the routes between nodes. */
 export const NODE_PATH = '/raft/';
@@ -44,9 +46,7 @@ export function limitConnections(
       next();
       return;
     }
-    const message =
-      'all connections are in use, and this node has no files or no memory for more; try again later';
-    fail(reply.header('connection', 'close'), 503, 'busy', message);
+    fail(reply.header('connection', 'close'), 503, ...limitParts(NODE_LIMIT_ERRORS.httpConnections));
   });
 }
 

@@ -6,6 +6,8 @@
 import type { FastifyError, FastifyInstance, FastifyRequest } from 'fastify';
 import { type ReplyError, replyErrorOf } from '../json-reply.ts';
 import { fail } from '../http-failure.ts';
+import { limitMessage } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 // An import would evaluate all of the module's getters, which load Node's own copy of undici.
 const { STATUS_CODES } = process.getBuiltinModule('node:http');
@@ -84,7 +86,7 @@ export function addErrorHandlers(app: FastifyInstance): void {
 /** Adds the remedy to fastify's own messages. */
 function textOf({ code, message }: FastifyError, { routeOptions }: FastifyRequest): string {
   if (code === 'FST_ERR_CTP_BODY_TOO_LARGE')
-    return `${message}: send at most ${routeOptions.bodyLimit} bytes`;
+    return limitMessage(NODE_LIMIT_ERRORS.bodySize, routeOptions.bodyLimit);
   if (code === 'FST_ERR_CTP_INVALID_MEDIA_TYPE') return `${message}: send Content-Type: application/json`;
   return message;
 }

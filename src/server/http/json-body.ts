@@ -7,6 +7,8 @@ import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { heapBytes } from '../../memory/heap.ts';
 import { HttpError } from './errors.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -57,16 +59,8 @@ function encodingError({ headers }: FastifyRequest, body: Buffer): HttpError | n
 function tooMany(count: number, open: number): HttpError | null {
   if (count + open <= JSON_VALUES_MAX) return null;
   if (count <= JSON_VALUES_MAX)
-    return new HttpError(
-      503,
-      'BUSY',
-      `pending requests already hold too many JSON values (${open}); retry later`,
-    );
-  return new HttpError(
-    413,
-    'failed',
-    `the body has ${count} values, more than ${JSON_VALUES_MAX}; send fewer values per request, or raise --memory`,
-  );
+    return new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.pendingValues, open));
+  return new HttpError(413, ...limitParts(NODE_LIMIT_ERRORS.bodyValues, count, JSON_VALUES_MAX));
 }
 
 /** Counts commas and opening brackets outside of strings. */

@@ -4,6 +4,8 @@ import type { FastifyReply } from 'fastify';
 import { HttpError } from './errors.ts';
 import type { ClientOf } from './memory.ts';
 import { Turns } from './turns.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** Bytes written to a socket at a time, and the most that the node buffers for a full socket. */
 export const SLICE_BYTES: number = 64 * 1024;
@@ -31,7 +33,7 @@ export class LongResponses {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     const timer = setTimeout(() => {
       this.#waiting.delete(start);
-      reject(new HttpError(503, 'BUSY', 'other long responses fill the memory for clients; retry later'));
+      reject(new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.longResponses)));
     }, MEMORY_WAIT_MS).unref();
     const start = (): void => {
       clearTimeout(timer);

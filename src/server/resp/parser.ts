@@ -17,6 +17,8 @@ import { argumentAt, arrayFor, commandName } from '../../store/base/arguments.ts
 import { BYTE_STRING_MAX } from '../../store/base/latin1.ts';
 import { splitWords } from '../../store/base/split-words.ts';
 import { bufferPool, POOLED_BYTES_MIN } from '../buffer-pool.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** For clients that read lines by the same rules as inline requests. */
 export { splitWords } from '../../store/base/split-words.ts';
@@ -306,7 +308,7 @@ export class RequestParser {
   #countBytes(bytes: number): boolean {
     this.#requestBytes += bytes;
     if (this.#requestBytes <= this.#requestBytesMax) return true;
-    return this.#fail(`request longer than ${this.#requestBytesMax} bytes, see --max-request-bytes`);
+    return this.#failWith(limitText(NODE_LIMIT_ERRORS.requestSize, this.#requestBytesMax));
   }
 
   /**
@@ -384,7 +386,11 @@ export class RequestParser {
   }
 
   #fail(what: string): false {
-    this.#error = `ERR Protocol error: ${what}`;
+    return this.#failWith(`ERR Protocol error: ${what}`);
+  }
+
+  #failWith(error: string): false {
+    this.#error = error;
     this.#own(EMPTY);
     this.#long = null;
     this.#longAt = 0;

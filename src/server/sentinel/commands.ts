@@ -12,6 +12,8 @@ import { logIn, mayLookUp } from './access.ts';
 import { failure, OK, type Reply, type Run, type SentinelClient, type SentinelCommand } from './context.ts';
 import { addressOf } from './descriptions.ts';
 import { runSentinel } from './sentinel-command.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** Limits for the channels, and for the patterns, of one client. Sentinel has about forty channels. */
 export const SUBSCRIPTIONS_MAX = 64;
@@ -163,7 +165,12 @@ function subscribe(space: Space): Run {
   return (client, [command = '', ...names]) => {
     const count = new Set([...client[space], ...names]).size;
     if (count > SUBSCRIPTIONS_MAX || names.some(({ length }) => length > NAME_BYTES_MAX)) {
-      const error = `ERR the Sentinel port allows ${SUBSCRIPTIONS_MAX} ${space} of up to ${NAME_BYTES_MAX} bytes; subscribe to fewer or shorter ones`;
+      const error = limitText(
+        NODE_LIMIT_ERRORS.sentinelSubscriptions,
+        SUBSCRIPTIONS_MAX,
+        space,
+        NAME_BYTES_MAX,
+      );
       client.sentinel.clientPort.limits.addError(error, client);
       return failure(error);
     }

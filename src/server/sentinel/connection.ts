@@ -11,6 +11,8 @@ import { RespWriter } from '../resp/writer.ts';
 import { runRequest } from './commands.ts';
 import { failure, type Reply, type SentinelClient, type SentinelContext } from './context.ts';
 import type { Message } from './descriptions.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** Limit for the requests that have not run, and for the replies that the kernel has not taken. */
 export const BUFFER_BYTES_MAX: number = 16 * 1024;
@@ -50,7 +52,7 @@ export class SentinelConnection implements SentinelClient {
       if (this.#isClosing) return;
       this.#parser.push(chunk);
       if (this.#parser.buffered <= BUFFER_BYTES_MAX) return void this.#runRequests().catch(onFatal);
-      this.#fail(`ERR the Sentinel port accepts ${BUFFER_BYTES_MAX} bytes of requests at a time; send fewer`);
+      this.#fail(limitText(NODE_LIMIT_ERRORS.sentinelRequests, BUFFER_BYTES_MAX));
     });
     socket.on('end', () => {
       this.#hasInputEnded = true;

@@ -41,8 +41,10 @@ import {
   whole,
 } from './split.ts';
 import { arrayOf, encode, FALSE, isError, isSame, NULL_ARRAY, OK, TRUE } from './split-replies.ts';
+import { limitText } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
-const NOT_PLANNED = 'ERR only requests that have keys and do not block can run across shards';
+const NOT_PLANNED = limitText(NODE_LIMIT_ERRORS.notPlanned);
 export const USE_HASH_TAG = 'give its keys the same hash tag, as in {user1}:a and {user1}:b';
 const NO_SWAP = encode((reply) => reply.error(NO_SWAP_IN_SHARDS));
 

@@ -9,6 +9,7 @@ import { integerArgument } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, internalCommand } from './rows.ts';
 import { newKeyspace, payForKeyspaces } from '../scripts/costs.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 const INT_MIN = -0x8000_0000;
 const INT_MAX = 0x7fff_ffff;
@@ -36,7 +37,7 @@ const runMove: Run = ({ keyspace, databases, now }, [, key = '', database], repl
   reply.integer(1);
 };
 
-export const NO_SWAP_IN_SHARDS = 'ERR SWAPDB is not allowed in a cluster of several shards';
+export const NO_SWAP_IN_SHARDS: string = limitText(LIMIT_ERRORS.swapInShards);
 
 const runSwap: Run = (context, args, reply) => {
   const { databases, format } = context;

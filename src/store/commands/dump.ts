@@ -16,6 +16,7 @@ import { parsedArguments, rebuiltValues, times } from '../estimate.ts';
 import { payForSteps } from '../scripts/costs.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { newerOf, optionSince } from './min-format.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 const FREQUENCY_MAX = 255;
 /**
@@ -34,8 +35,7 @@ const runDump: Run = (context, args, reply) => {
   rejectLock(entry, 'DUMP');
   payForSteps(context, stepsOf(entry.value));
   const dump = dumpOf(entry.value, context.now);
-  if (dump === null)
-    reply.error(`ERR the dump could have more than ${MAX_STRING_BYTES} bytes, read the value in parts`);
+  if (dump === null) reply.error(limitText(LIMIT_ERRORS.dump, MAX_STRING_BYTES));
   else reply.bulk(dump);
 };
 

@@ -29,6 +29,7 @@ import { NOT_BUSY, READING, WRITING } from './scripts.ts';
 import { parsedArguments } from '../estimate.ts';
 import { meter } from '../base/meter.ts';
 import { VISIT_STEPS } from '../base/steps.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const LIBRARY_NOT_FOUND = 'ERR Library not found';
 
@@ -69,7 +70,7 @@ function addLibrary(context: Context, text: string, replace: boolean): Library {
   if (duplicate !== undefined) rejectWith(`ERR Function ${duplicate.name} already exists`);
   const bytes = index.bytes + text.length - (libraries.get(library.name)?.text.length ?? 0);
   if (bytes > LIBRARIES_BYTES_MAX)
-    rejectWith(`ERR all libraries together may have ${LIBRARIES_BYTES_MAX} bytes; delete one first`);
+    rejectWith(`${limitText(LIMIT_ERRORS.libraries, LIBRARIES_BYTES_MAX)}; delete one first`);
   setLibrary(context, library.name, library);
   return library;
 }
@@ -215,7 +216,7 @@ function collision(context: Context, restored: FunctionIndex, policy: string): s
   }
   const bytes = replaced.reduce((sum, { text }) => sum - text.length, kept.bytes + restored.bytes);
   if (bytes <= LIBRARIES_BYTES_MAX) return null;
-  return `ERR all libraries together may have ${LIBRARIES_BYTES_MAX} bytes`;
+  return limitText(LIMIT_ERRORS.libraries, LIBRARIES_BYTES_MAX);
 }
 
 const common = {

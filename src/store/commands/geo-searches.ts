@@ -20,6 +20,7 @@ import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
 import { sortSteps, sortWithProgress } from '../base/steps.ts';
 import { optionSince } from './min-format.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 /** Syntax of a command. */
 interface Form {
@@ -90,10 +91,7 @@ function parsePolygon(reader: OptionReader, argumentCount: number, query: Query)
   const count = reader.clamped('ERR invalid number of vertices');
   if (count < 3 || 2 * count > reader.left)
     rejectWith('ERR GEOSEARCH BYPOLYGON must have at least 3 vertices');
-  if (count > VERTICES_MAX)
-    rejectWith(
-      `ERR the polygon has ${count} vertices, and ${VERTICES_MAX} are allowed; simplify or divide it`,
-    );
+  if (count > VERTICES_MAX) rejectWith(limitText(LIMIT_ERRORS.vertices, count, VERTICES_MAX));
   meter.require(OBJECT_BYTES * argumentCount);
   const vertices = Array.from({ length: count }, () => parsePlace(reader.value(), reader.value()));
   query.size = polygonOf(vertices);

@@ -42,6 +42,7 @@ import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { withPattern } from '../estimate.ts';
 import { listed } from '../slots/split.ts';
 import { optionSince } from './min-format.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 /** Memory used per match when only its value is kept. */
 const KEPT_BYTES = 16;
@@ -71,7 +72,11 @@ const runGet: JsonRun = (call, reply) => {
       format = parseReplyFormat(args[++at] ?? rejectWith(wrongArity('json.get')), 'STRING');
     else if (word === 'format')
       rejectWith(
-        'ERR FORMAT is not supported: the reply is JSON text. For a member of this name write .format',
+        limitText(
+          LIMIT_ERRORS.unsupported,
+          'FORMAT',
+          'the reply is JSON text. For a member of this name write .format',
+        ),
       );
     else if (word !== 'noescape') given.push([text, call.path(at)]);
   }

@@ -6,6 +6,7 @@ import { rejectWith } from '../errors.ts';
 import { keyCountOf } from '../lease-effects.ts';
 import type { Lease } from '../replicated/leases.ts';
 import { userIn, withoutUser } from './on-behalf.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 /** All keys of a lease are deleted in one entry, which blocks each node meanwhile. */
 export const LEASE_KEYS_MAX = 50_000;
@@ -15,7 +16,7 @@ export function noLease(id: number): string {
 }
 
 export function tooManyKeys(id: number): string {
-  return `ERR lease ${id} would have more than ${LEASE_KEYS_MAX} keys; use several leases`;
+  return limitText(LIMIT_ERRORS.leaseKeys, id, LEASE_KEYS_MAX);
 }
 
 export function parseLeaseId(text = ''): number {

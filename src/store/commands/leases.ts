@@ -15,6 +15,7 @@ import { NO_KEYS } from './positions.ts';
 import { commandsOf, internalCommand } from './rows.ts';
 import { wholeKeyspace } from '../estimate.ts';
 import { sortSteps } from '../base/steps.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const LEASE_TTL_MS_MIN = 100;
 export const LEASE_TTL_MS_MAX: number = 365 * 24 * 3600 * 1000;
@@ -69,7 +70,7 @@ const runGrant: Run = (context, [, , text = ''], reply) => {
   const ttl = clampedArgument(withoutUser(text));
   if (ttl < LEASE_TTL_MS_MIN || ttl > LEASE_TTL_MS_MAX)
     rejectWith(`ERR the TTL of a lease must be from ${LEASE_TTL_MS_MIN} to ${LEASE_TTL_MS_MAX} ms`);
-  if (leases.size >= LEASES_MAX) rejectWith(`ERR there are already ${LEASES_MAX} leases; revoke some`);
+  if (leases.size >= LEASES_MAX) rejectWith(limitText(LIMIT_ERRORS.leases, LEASES_MAX));
   // Following the clock keeps a cluster that was restored from a backup from reusing IDs.
   const id = Math.max(leases.lastId + 1, now);
   leases.start({ id, ttl, owner: senderOf(context, text) ?? DEFAULT_OWNER });
@@ -94,7 +95,7 @@ const runRenew: Run = (context, args, reply) => {
 };
 
 const runRenewMany: Run = (context, args, reply) => {
-  if (args.length - 2 > RENEWALS_MAX) rejectWith(`ERR one command renews at most ${RENEWALS_MAX} leases`);
+  if (args.length - 2 > RENEWALS_MAX) rejectWith(limitText(LIMIT_ERRORS.renewals, RENEWALS_MAX));
   const ids = args.slice(2).map((text) => parseLeaseId(text));
   reply.array(ids.length);
   for (const id of ids) {

@@ -5,6 +5,7 @@
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import { parseLeaseId } from './lease-argument.ts';
 import { OptionReader } from './option-reader.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const LOCK_LIMIT_MAX = 10_000;
 export const LOCK_VALUE_BYTES_MAX: number = 64 * 1024;
@@ -45,7 +46,7 @@ export function parseLock(args: readonly string[]): LockRequest {
   if (limit !== null && (limit < 1 || limit > LOCK_LIMIT_MAX))
     rejectWith(`ERR LIMIT must be from 1 to ${LOCK_LIMIT_MAX}`);
   if (value !== null && value.length > LOCK_VALUE_BYTES_MAX)
-    rejectWith(`ERR VALUE has ${value.length} bytes, and may have ${LOCK_VALUE_BYTES_MAX}`);
+    rejectWith(limitText(LIMIT_ERRORS.lockValue, value.length, LOCK_VALUE_BYTES_MAX));
   if (waitMs !== null && waitMs < 0) rejectWith('ERR timeout is negative');
   return request;
 }

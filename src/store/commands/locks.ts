@@ -17,6 +17,7 @@ import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { NameFilter } from './scan-options.ts';
 import { wholeKeyspace, withPattern } from '../estimate.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const LOCK_WAITERS_MAX = 100_000;
 /** Locks that one lease may hold or wait for. It leaves all of them in one entry. */
@@ -87,9 +88,9 @@ function join(context: Context, entry: Entry<Lock> | undefined, request: LockReq
   const { key, lease, value, queues } = request;
   if (entry?.value.isFree === false && !queues) return;
   if ((entry?.value.waiting ?? 0) >= LOCK_WAITERS_MAX)
-    rejectWith(`ERR the lock already has ${LOCK_WAITERS_MAX} waiters; try again later`);
+    rejectWith(limitText(LIMIT_ERRORS.lockWaiters, LOCK_WAITERS_MAX));
   if (inputOf(context, lockCountOf(databases, lease) >= LEASE_LOCKS_MAX))
-    rejectWith(`ERR lease ${lease} already holds or waits for ${LEASE_LOCKS_MAX} locks; use several leases`);
+    rejectWith(limitText(LIMIT_ERRORS.leaseLocks, lease, LEASE_LOCKS_MAX));
   joinLock(context, keyspace, entry, { key, limit, lease, value: value ?? '' });
 }
 

@@ -7,6 +7,7 @@ import { clampInteger } from '../base/integer.ts';
 import { OLD_STEP_LIMIT } from '../scripts/engine.ts';
 import { OptionReader, optionAmong } from './option-reader.ts';
 import { meter } from '../base/meter.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const INVALID_CURSOR = 'ERR invalid cursor';
 
@@ -18,9 +19,7 @@ const COUNT_DEFAULT = 10;
  * limit was reached, which can differ between nodes.
  */
 const COMPARISONS_MAX: number = OLD_STEP_LIMIT;
-const TOO_MANY_COMPARISONS =
-  `ERR the pattern takes more than ${COMPARISONS_MAX} comparisons with names as long as these; ` +
-  'give a shorter one';
+const TOO_MANY_COMPARISONS = limitText(LIMIT_ERRORS.comparisons, COMPARISONS_MAX);
 
 export interface ScanOptions {
   pattern: string;

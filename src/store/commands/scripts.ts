@@ -27,6 +27,7 @@ import { commandsOf, type DataRow, internalCommand } from './rows.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { earlierRuns, parsedArguments } from '../estimate.ts';
 import type { ReplicatedState } from '../replicated-state.ts';
+import { compilationError, LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 const SHA1_CHARACTERS = 40;
 export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
@@ -44,7 +45,7 @@ function compiledScript(
   if (typeof text === 'string') rejectWith(text);
   const compiled = codeFor(context, text.code, compile);
   if (typeof compiled === 'string') rejectWith(compiled);
-  if (compiled.kind === 'failed') rejectWith(`ERR Error compiling script (new function): ${compiled.error}`);
+  if (compiled.kind === 'failed') rejectWith(compilationError(compiled.error));
   return { image: compiled.image, flags: text.flags };
 }
 
@@ -141,10 +142,7 @@ const runFlush: Run = (context, args, reply) => {
 function runDebug(_context: Context, args: readonly string[], reply: ReplyWriter): void {
   const mode = (args[2] ?? '').toLowerCase();
   if (mode === 'no') reply.ok();
-  else if (mode === 'yes' || mode === 'sync')
-    reply.error(
-      'ERR scripts run on all nodes at once and cannot be debugged there; debug them on a Redis server',
-    );
+  else if (mode === 'yes' || mode === 'sync') reply.error(limitText(LIMIT_ERRORS.scriptDebugging));
   else reply.error('ERR Use SCRIPT DEBUG YES/SYNC/NO');
 }
 

@@ -19,6 +19,7 @@ import { commandsOf } from './rows.ts';
 import { followsRedis8, FORMAT_MAX, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { CROSS_SLOT_SETTING } from '../shard/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 const IMMUTABLE = "can't set immutable config";
 
@@ -85,7 +86,7 @@ function fixedValueOf(name: string): string | undefined {
 }
 
 function unknown(written: string): string {
-  return `ERR Unknown option or number of arguments for CONFIG SET - '${written}'`;
+  return limitText(LIMIT_ERRORS.unknownSetting, written);
 }
 
 /** Returns the settings to change. All names are checked before any value, as in Redis. */

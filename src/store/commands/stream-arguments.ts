@@ -16,6 +16,7 @@ import {
 import type { Trim } from '../types/stream.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { followsRedis8, hasNewOptions } from '../entry-format.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const INVALID_ID = 'ERR Invalid stream ID specified as stream command argument';
 
@@ -163,9 +164,7 @@ export function parseAdd(
       if (idempotence !== null) rejectWith('ERR syntax error, IDMP/IDMPAUTO specified multiple times');
       idempotence = parseIdempotence(option, reader);
     } else if (newOptions && adds && isIdempotence(option))
-      rejectWith(
-        `ERR XADD with ${option.toUpperCase()} is not supported: in a KVORUM.SESSION every write runs once`,
-      );
+      rejectWith(limitText(LIMIT_ERRORS.streamOption, option.toUpperCase()));
     else if (adds) {
       given = parseGivenId(reader.written) ?? rejectWith(INVALID_ID);
       if (idempotence !== null)

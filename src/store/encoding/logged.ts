@@ -16,6 +16,7 @@ import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
 import { transactionCalls } from '../commands/two-phase-commit.ts';
 import { selectedCommand, withOneDatabase } from '../commands/databases.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 /** The highest sequence of a session that an entry can hold. The next number must be a safe integer, too. */
 const SEQUENCE_MAX: number = Number.MAX_SAFE_INTEGER - 1;
@@ -59,10 +60,7 @@ export function optionTooNew({ command, args }: Call, version: number): string |
 }
 
 function needs(name: string, needed: number | undefined, version: number): string {
-  return (
-    `ERR ${name.replace('|', ' ')} needs version ${needed} of the cluster, which has ${version}: ` +
-    'upgrade all nodes, then run kvorum cluster finalize'
-  );
+  return limitText(LIMIT_ERRORS.commandTooNew, name.replace('|', ' '), needed ?? 0, version);
 }
 
 /** Returns an error for the client if nodes could not read an entry with the call, otherwise null. */

@@ -5,6 +5,7 @@
  */
 import { rejectWith } from '../errors.ts';
 import { meter } from '../base/meter.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 /** Maximum nesting depth of arrays and objects. */
 export const DEPTH_MAX = 128;
@@ -31,12 +32,12 @@ export const BYTES_PER_STEP = 16;
  */
 const SCRIPT_STEPS = { step: 40, byte: 4 } as const;
 
-export const TOO_DEEP: string = `ERR recursion limit exceeded: a JSON document may be ${DEPTH_MAX} levels deep`;
-export const TOO_LARGE: string = `ERR the JSON would take more than ${DOCUMENT_BYTES_MAX} bytes of memory; split it over several keys and commands`;
-const TOO_MUCH_WORK = `ERR the JSON command takes more than ${STEPS_MAX} steps; use a path that visits fewer values, or a simpler pattern`;
-const TOO_MUCH_MEMORY = `ERR the JSON command needs more than ${HELD_BYTES_MAX} bytes while it runs; use a smaller operand, or a path that matches fewer values, such as a slice`;
-const TOO_MANY_COPIES = `ERR the copies of the JSON value would take more than ${COPIES_BYTES_MAX} bytes; use a path that matches fewer values`;
-const TOO_LONG = `ERR the JSON reply would take more than ${REPLY_BYTES_MAX} bytes; ask for fewer values`;
+export const TOO_DEEP: string = limitText(LIMIT_ERRORS.jsonDepth, DEPTH_MAX);
+export const TOO_LARGE: string = limitText(LIMIT_ERRORS.jsonDocument, DOCUMENT_BYTES_MAX);
+const TOO_MUCH_WORK = limitText(LIMIT_ERRORS.jsonSteps, STEPS_MAX);
+const TOO_MUCH_MEMORY = limitText(LIMIT_ERRORS.jsonMemory, HELD_BYTES_MAX);
+const TOO_MANY_COPIES = limitText(LIMIT_ERRORS.jsonCopies, COPIES_BYTES_MAX);
+const TOO_LONG = limitText(LIMIT_ERRORS.jsonReply, REPLY_BYTES_MAX);
 
 /** Counts the work and memory of one command, and rejects the command when it exceeds a limit. */
 export class Work {

@@ -14,6 +14,7 @@ import { rejectWith } from '../errors.ts';
 import type { Work } from './limits.ts';
 import { numberOf } from './numbers.ts';
 import type { Json } from './value.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const PATH_BYTES_MAX = 16_384;
 /** Maximum number of filters, parentheses and operators in one path. This bounds the recursion depth. */
@@ -85,8 +86,7 @@ let environment: P3.JSONPathEnvironment | undefined;
  * cached.
  */
 export function parsePath(text: string, work: Work): Path {
-  if (text.length > PATH_BYTES_MAX)
-    rejectWith(`ERR the JSON path has ${text.length} bytes, more than ${PATH_BYTES_MAX}; shorten it`);
+  if (text.length > PATH_BYTES_MAX) rejectWith(limitText(LIMIT_ERRORS.jsonPath, text.length, PATH_BYTES_MAX));
   work.steps(STEPS_PER_BYTE * text.length);
   const known = cache.peek(text);
   if (known !== undefined) return known;

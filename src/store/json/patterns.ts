@@ -6,6 +6,7 @@
 import { RE2JS, RE2JSException } from 're2js';
 import { rejectWith } from '../errors.ts';
 import type { Work } from './limits.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
 export const PATTERN_BYTES_MAX = 512;
 /** Maximum number of cached patterns. A limit is needed because patterns can come from the document. */
@@ -39,7 +40,7 @@ export class Patterns {
 
 function compile(pattern: string, work: Work): RE2JS | null {
   if (pattern.length > PATTERN_BYTES_MAX)
-    rejectWith(`ERR the pattern has ${pattern.length} bytes, more than ${PATTERN_BYTES_MAX}; shorten it`);
+    rejectWith(limitText(LIMIT_ERRORS.jsonPattern, pattern.length, PATTERN_BYTES_MAX));
   work.steps(stepsToCompile(pattern));
   try {
     return RE2JS.compile(decoded(pattern));

@@ -42,6 +42,7 @@ import { keyOfPattern } from '../scope.ts';
 import { ALL_SLOTS, without } from '../slots/ranges.ts';
 import { keySlot } from '../slots/slot.ts';
 import { coversAllKeys } from '../key-specs.ts';
+import { LIMIT_ERRORS, limitMessage, limitText } from '../limit-errors.ts';
 
 /** Restrictions on one run of a script. */
 export interface ScriptLimits {
@@ -65,17 +66,16 @@ export interface CommandFinder {
 
 const UNKNOWN = 'Unknown Redis command called from script';
 const WRONG_ARITY = 'Wrong number of args calling Redis command from script';
-const NOT_ALLOWED = 'This Redis command is not allowed from script';
+const NOT_ALLOWED = limitMessage(LIMIT_ERRORS.notInScript);
 const READ_ONLY = 'Write commands are not allowed from read-only scripts.';
-const OTHER_SLOT = 'Script attempted to access keys that do not hash to the same slot';
-const OTHER_SHARD = 'Script attempted to access a non local key in a cluster node';
-const ALL_SHARDS = 'covers all shards, and a script runs in one; send it outside of a script';
+const OTHER_SLOT = limitMessage(LIMIT_ERRORS.scriptOtherSlot);
+const OTHER_SHARD = limitMessage(LIMIT_ERRORS.scriptOtherShard);
 /**
  * Memory that one script may add to JSON documents in log formats 6 and 7, in which requests have no general
  * memory budget.
  */
 const JSON_BYTES_MAX: number = 8 * 2 ** 20;
-const TOO_MUCH_JSON = `-ERR a script may add ${JSON_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
+const TOO_MUCH_JSON = `-${limitText(LIMIT_ERRORS.scriptJson, JSON_BYTES_MAX)}`;
 const DENIALS_BEFORE_FORMAT_8 = {
   command: "The user executing the script can't run this command or subcommand",
   database: "The user executing the script can't access the database",
@@ -395,7 +395,7 @@ export class ScriptCalls implements ScriptHost {
     if (coversAllKeys(command)) {
       const matched = this.#slotOfPattern(command, args);
       if (matched !== before) databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
-      if (!this.#mayCover(matched)) return `'${command.name}' ${ALL_SHARDS}`;
+      if (!this.#mayCover(matched)) return limitMessage(LIMIT_ERRORS.scriptAllShards, command.name);
     }
     // The script has already accessed several slots, which was reported then. Unless this shard requires a
     // single slot per request, there is nothing more to check.

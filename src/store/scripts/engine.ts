@@ -34,6 +34,13 @@ import { wasm } from './webassembly.ts';
 import { meter, RequestStopped } from '../base/meter.ts';
 import { COPIED_PER_STEP } from '../base/steps.ts';
 import { type CodeCost, IMAGE_BYTES_MAX, IMAGES_MAX } from '../script-budget.ts';
+import {
+  LIMIT_ERRORS,
+  limitMessage,
+  LOAD_TIMEOUT,
+  registrationError,
+  UNNAMED_CODE,
+} from '../limit-errors.ts';
 
 /** Step limit of one script in entries before log format 8. Later entries use `script-step-limit`. */
 export const OLD_STEP_LIMIT = 100_000_000;
@@ -171,7 +178,7 @@ class ScriptEngine {
       else if (reason === null) throw error;
       else {
         const stepLimit = reason === 'compute' ? host.computeLimit : host.stepLimit;
-        const text = `ERR script: ${name} ${why(reason, stepLimit, lua.memoryMax)}`;
+        const text = `ERR ${stopMessage(`script: ${name}`, reason, stepLimit, lua.memoryMax)}`;
         host.stop = new RequestStopped(
           reason === 'steps' || reason === 'compute' ? reason : 'script',
           0,
@@ -234,13 +241,11 @@ class ScriptEngine {
     } catch (error) {
       const reason = error instanceof RequestStopped ? null : this.#handleStop(lua, error);
       if (reason === null) throw error;
-      const text = `the code ${why(reason, OLD_STEP_LIMIT, lua.memoryMax)}`;
+      const text = stopMessage(UNNAMED_CODE, reason, OLD_STEP_LIMIT, lua.memoryMax);
       code = {
         kind: 'failed',
         error:
-          lua.library === null
-            ? text
-            : registrationError(reason === 'steps' ? 'ERR FUNCTION LOAD timeout' : `ERR ${text}`),
+          lua.library === null ? text : registrationError(reason === 'steps' ? LOAD_TIMEOUT : `ERR ${text}`),
       };
     } finally {
       this.#release(lua);
@@ -322,25 +327,35 @@ function pushArray(lua: Lua, state: State, texts: readonly string[]): void {
   }
 }
 
-function why(reason: StopReason | 'crash', stepLimit: number, memoryMax: number): string {
+/** `script`: how the message names what was stopped. */
+function stopMessage(
+  script: string,
+  reason: StopReason | 'crash',
+  stepLimit: number,
+  memoryMax: number,
+): string {
   switch (reason) {
     case 'steps':
-      return `was stopped after ${stepLimit} steps, the most that one call may take`;
+      return limitMessage(LIMIT_ERRORS.scriptSteps, script, stepLimit);
     case 'compute':
-      return `was stopped: it took more than ${stepLimit} steps outside of commands`;
+      return limitMessage(LIMIT_ERRORS.scriptCompute, script, stepLimit);
     case 'memory':
-      return `was stopped: it needs more than ${memoryMax / MEGABYTE} MB of memory`;
+      return limitMessage(LIMIT_ERRORS.scriptMemory, script, memoryMax / MEGABYTE);
     case 'length':
-      return `was stopped: a string is too long; library functions take ${INPUT_BYTES_MAX / MEGABYTE} MB and build ${HELD_BYTES_MAX / MEGABYTE} MB, and a command takes ${HELD_BYTES_MAX / MEGABYTE} MB`;
+      return limitMessage(
+        LIMIT_ERRORS.scriptStopped,
+        script,
+        `a string is too long; library functions take ${INPUT_BYTES_MAX / MEGABYTE} MB and build ${HELD_BYTES_MAX / MEGABYTE} MB, and a command takes ${HELD_BYTES_MAX / MEGABYTE} MB`,
+      );
     case 'depth':
-      return `was stopped: it nests more than ${PROTECTED_CALLS_MAX} calls of pcall or of coroutines`;
+      return limitMessage(
+        LIMIT_ERRORS.scriptStopped,
+        script,
+        `it nests more than ${PROTECTED_CALLS_MAX} calls of pcall or of coroutines`,
+      );
     case 'crash':
-      return 'was stopped: it broke the interpreter';
+      return limitMessage(LIMIT_ERRORS.scriptStopped, script, 'it broke the interpreter');
   }
-}
-
-function registrationError(message: string): string {
-  return `Error registering functions: ${message}`;
 }
 
 /** The error on top of the stack, as clients see it. */

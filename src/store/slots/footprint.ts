@@ -5,8 +5,9 @@
  */
 import { forEachKey, type KeyDeclaration } from '../key-specs.ts';
 import { keySlot, tagEnd } from './slot.ts';
+import { LIMIT_ERRORS, limitText } from '../limit-errors.ts';
 
-export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
+export const CROSS_SLOT: string = limitText(LIMIT_ERRORS.crossSlot);
 
 export const NO_SLOT = -1;
 export const SEVERAL_SLOTS = -2;
