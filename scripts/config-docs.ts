@@ -3,6 +3,8 @@
  * `--check`, fails if the file is out of date.
  */
 import { SETTINGS, type Setting, variableOf } from '../src/server/config/config.ts';
+import type { Harm } from '../src/store/replicated/change-cost.ts';
+import { settings } from '../src/store/replicated/settings.ts';
 import { writeOrCheck } from './generated.ts';
 
 const HEAD = `# Configuration: settings, memory, secrets, heartbeat
@@ -25,6 +27,38 @@ file can declare their initial values.
 | flag | variable | default | meaning |
 |---|---|---|---|
 `;
+
+const HARMS: Readonly<Record<Harm, string>> = {
+  data: 'delete data',
+  backups: 'delete backups',
+  lockout: 'lock out connected clients',
+  clients: 'lock out clients',
+  peers: 'cut off nodes',
+  durability: 'weaken durability or consistency',
+  security: 'weaken security',
+};
+
+const ALL_ROWS = [
+  ...Object.values(SETTINGS).map(({ flag, costs }) => ({ name: flag, costs })),
+  ...settings.values(),
+];
+
+function costRows(): string {
+  return Object.entries(HARMS)
+    .flatMap(([kind, title]) =>
+      ALL_ROWS.flatMap(({ name, costs }) =>
+        costs.flatMap(({ harm, when, effect }) =>
+          harm === kind ? `| ${title} | \`${name}\` ${when} | ${effect} |` : [],
+        ),
+      ),
+    )
+    .join('\n');
+}
+
+function versionedNames(): string {
+  const names = [...settings.values()].flatMap(({ name, minFormat }) => (minFormat ? `\`${name}\`` : []));
+  return names.join(', ');
+}
 
 const TAIL = `
 | value type | accepted forms (case-insensitive) |
@@ -141,6 +175,18 @@ The nodes also compare ${Object.values(SETTINGS)
   .map(({ flag }) => `\`--${flag}\``)
   .join(', ')},
 and raise an [alarm](../operations/monitoring.md#alarms) if one differs.
+
+## What a change can cost
+
+[\`kvorum apply\`](../operations/changes.md#what-kvorum-apply-asks) asks before it makes a change in this table. It does not ask about any other value.
+
+| a change can | if | because then |
+|---|---|---|
+${costRows()}
+
+Some or all values of these settings need a newer [version of the cluster](../operations/upgrading.md#the-version-of-a-cluster) than the oldest:
+${versionedNames()}.
+\`kvorum apply\` rejects such a value until the upgrade is finalized.
 
 ## Choosing the heartbeat
 

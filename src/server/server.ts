@@ -706,6 +706,7 @@ class Server {
       tls,
       backups: this.#backups,
       limits: this.#limits,
+      users: this.#users,
     });
     this.#console.addRoutes(this.#http, {
       ...forUsers,

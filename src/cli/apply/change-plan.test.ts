@@ -1,6 +1,10 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { heapOf } from '../../memory/process-memory.ts';
 import { type Facts, planChanges } from './change-plan.ts';
+import { Consent } from './consent.ts';
+import { Members } from './members.ts';
+
+vi.mock('../visible.ts');
 
 const MIB = 2 ** 20;
 
@@ -38,7 +42,9 @@ function factsOf({
     statuses: new Map(nodes.map(({ name }) => [name, { members }])),
     view: { members, configuration: { voters: members, removed: [] } },
     differences: [],
+    state: null,
     memory: null,
+    clients: 0,
   } as unknown as Facts;
 }
 
@@ -57,7 +63,7 @@ test.each([
 ])(
   'a restart among %i voters, with %i skipped and %i down, asks about %j',
   (voters, skipped, down, topics) => {
-    expect(topicsOf(factsOf({ voters, skipped, down, after: 'max-clients 9' }))).toEqual(topics);
+    expect(topicsOf(factsOf({ voters, skipped, down, after: 'leader-priority 9' }))).toEqual(topics);
     expect(topicsOf(factsOf({ voters, skipped, down }))).toEqual([]);
   },
 );
@@ -66,7 +72,7 @@ test.each([
   ['memory 256mb', 115, 215, ['eviction']],
   ['memory 256mb', 80, 215, []],
   ['memory 256mb', 80, 150, ['eviction']],
-  ['memory 256mb\nmaxmemory 90mb', 80, 90, []],
+  ['memory 256mb\nmaxmemory 90mb', 80, 90, ['clients']],
   ['memory 256mb', 115, 245, ['eviction']],
   ['memory 500mb', 215, 245, []],
   ['memory 512mb', 216, 215, []],
@@ -88,14 +94,13 @@ test('a full cluster may shrink to its smallest node, unless that is too small',
 
 test.each([
   ['', 'memory 1gb', []],
-  ['', 'memory 1gb\nmaxmemory-policy allkeys-lru', ['eviction']],
-  ['memory 16gb', 'maxmemory-policy allkeys-lru', ['eviction']],
+  ['', 'memory 1gb\nmaxmemory-policy allkeys-lru', ['eviction', 'safety']],
+  ['memory 16gb', 'maxmemory-policy allkeys-lru', ['eviction', 'safety']],
   ['memory 400gb', 'memory 400gb', []],
   ['port 6380', 'port 7000', ['clients']],
-  ['sentinel-port 26379', '', ['clients']],
-  ['port 6380', 'port 6380\ntls-port 6390', ['clients']],
-  ['sentinel-port 26379', 'sentinel-port 26379\nsentinel-name shop', ['clients']],
-  ['', 'sentinel-port 26379\nsentinel-name shop', []],
+  ['backup-to /b', 'backup-to /b\nbackup-keep 1', ['backups']],
+  ['', 'user default off', ['lockout', 'clients']],
+  ['', 'fsync never', ['safety']],
 ])('with data of unknown size, going from %j to %j asks about %j', (before, after, topics) => {
   expect(topicsOf(factsOf({ before, after }))).toEqual(topics);
 });
@@ -137,3 +142,53 @@ test('a new CA needs consent, and a new secret must reach all nodes', () => {
   expect(topicsOf({ ...factsOf(), transition })).toEqual(['newCa']);
   expect(() => planChanges({ ...factsOf({ skipped: 1 }), transition })).toThrow('would cut off');
 });
+
+test('a new secret would cut off the other shards', () => {
+  const facts = { ...factsOf(), transition: { hasNewIssuer: false, replacesSecret: true } };
+  Object.assign(facts.statuses.get('n1')!, { shard: 's1' });
+  expect(() => planChanges(facts)).toThrow('would cut off');
+});
+
+test('a change counts although an interrupted run has made it on some machines', () => {
+  const facts = factsOf({
+    password: 'new-password-0123456789',
+    before: 'fsync always',
+    after: 'fsync never',
+  });
+  Object.assign(facts.nodes[0]!.installed, { files: facts.nodes[0]!.files });
+  const differences = [
+    { change: 'password', text: '', action: 'add the password', isTooNew: false },
+  ] as const;
+  expect(planChanges({ ...facts, differences })).toMatchObject({
+    steps: ['add the password'],
+    questions: [{ topic: 'safety', effects: [expect.stringMatching(/^on n2, n3, fsync syncs less often/)] }],
+  });
+});
+
+test.each([
+  [true, false, false, true],
+  [true, true, true, false],
+  [true, true, false, false],
+  [true, false, true, false],
+  [false, false, false, false],
+])(
+  'with a successor %s, a surplus voter that was up %s and is up %s is removed without consent: %s',
+  async (hasSuccessor, wasUp, isUp, isRemoved) => {
+    const facts = factsOf({ voters: 4, surplus: 1, down: wasUp ? 0 : 1 });
+    let members = facts.view!.members.map((member, at) => ({ ...member, connected: at < 3 || isUp }));
+    if (hasSuccessor) members.push({ ...members[0]!, id: 'n4-0000000b' as never });
+    const cluster = {
+      view: async () => ({ members, configuration: { voters: members } }),
+      ask: async (_method: string, path: string) =>
+        (members = members.filter(({ id }) => !path.endsWith(id))),
+    };
+    const kept = await new Members(
+      cluster as never,
+      facts,
+      new Consent({}, async () => null),
+    ).removeSurplus();
+    expect([kept.length, members.some(({ id }) => id === 'n4-0000000a')]).toEqual(
+      isRemoved ? [0, false] : [1, true],
+    );
+  },
+);

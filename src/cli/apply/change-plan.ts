@@ -1,35 +1,28 @@
 /** Decides, without any I/O, what a run changes in the cluster and which of that needs consent. */
 import { CommandError } from '../../common/command-error.ts';
-import { heapOf } from '../../memory/process-memory.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
 import { sizeOf } from '../../server/health/alarms.ts';
 import { nodeNameOf } from '../../server/node-name.ts';
 import type { MemberStatus } from '../../server/status.ts';
-import { valueIn } from '../init/directives.ts';
 import type { NodeFiles } from '../init/generate.ts';
-import type { Question, Topic } from './consent.ts';
+import { type Question, type Topic, TOPIC_OF } from './consent.ts';
 import type { Differences, Statuses } from './live-cluster.ts';
 import { describeMinority, keepsMajority } from './majority.ts';
-import { dataBytesFitting, memoryOf, type MemoryUse } from './memory-fit.ts';
+import { memoryOf } from './memory-fit.ts';
+import { type RiskFacts, risksOf } from './risks.ts';
 import type { DesiredNode } from './source.ts';
 import type { Transition } from './stages.ts';
 import type { SurveyedNode } from './survey.ts';
 
-export interface Facts {
-  readonly nodes: readonly SurveyedNode[];
+export interface Facts extends RiskFacts {
   readonly skipped: readonly DesiredNode[];
   /** The machines that have never had the secrets of this existing cluster. */
   readonly newMachines: readonly SurveyedNode[];
   /** Whether a node that is serving has to restart. */
   readonly restartsVoter: boolean;
   readonly transition: Pick<Transition, 'replacesSecret' | 'hasNewIssuer'>;
-  readonly statuses: Statuses;
   /** `null` without a leader. */
   readonly view: ClusterView | null;
-  /** `null` if the leader's release is too old to compare them. */
-  readonly differences: Differences | null;
-  /** That of the serving node with the smallest heap; `null` if there is none. */
-  readonly memory: MemoryUse | null;
 }
 
 export interface ChangePlan {
@@ -41,44 +34,43 @@ export interface ChangePlan {
   readonly earlyChanges: Differences;
 }
 
-/** The settings that decide how clients connect, each with the one without which it has no such clients. */
-const CLIENT_SETTINGS = {
-  port: 'port',
-  'tls-port': 'port',
-  'cluster-enabled': 'port',
-  'tls-allow-plain': 'tls-allow-plain',
-  'tls-cert-users': 'tls-cert-users',
-  'sentinel-port': 'sentinel-port',
-  'sentinel-name': 'sentinel-port',
-  'sentinel-password': 'sentinel-port',
-};
-
 /** Throws a {@link CommandError} if no consent could make the change safe. */
 export function planChanges(facts: Facts): ChangePlan {
   const { nodes, view, transition } = facts;
   const changesPassword = changes(nodes, (files) => files['password']?.trim());
   const obstacle = obstacleOf(facts, changesPassword);
   if (obstacle !== null) throw new CommandError(obstacle);
+  const { costs, logins, obstacles } = risksOf(facts);
+  if (obstacles.length > 0) throw new CommandError(obstacles.join('\n'));
 
   const differences = facts.differences ?? [];
   const earlyChanges = differences.filter(({ change }) => changesPassword && change === 'password');
   const unasked = [...earlyChanges, ...updatesIn(differences)];
   const surplus = view === null ? [] : surplusVoters(view, facts);
-  const replaced = surplus.filter(
-    ({ id, connected }) => !connected && nodes.some(({ name }) => name === nodeNameOf(id)),
+  const replaced = surplus.filter((voter) =>
+    isReplaced(
+      voter,
+      facts,
+      nodes.map(({ name }) => name),
+    ),
   );
   const about = (topic: Topic, effects: readonly string[]): Question => ({ topic, effects });
+  const aboutCosts = (topic: Topic): Question =>
+    about(
+      topic,
+      costs.flatMap(({ harm, text }) => (TOPIC_OF[harm] === topic ? text : [])),
+    );
   return {
     earlyChanges,
     steps: [
       ...unasked.map(({ action }) => action),
       ...replaced.map((voter) => `replace the voter ${labelOf(voter)}, which is down`),
+      ...logins,
     ],
     questions: [
-      about(
-        'eviction',
-        nodes.flatMap((node) => evictionOn(node, facts)),
-      ),
+      aboutCosts('eviction'),
+      aboutCosts('backups'),
+      aboutCosts('lockout'),
       about('downtime', downtimeOf(facts)),
       about(
         'newCa',
@@ -93,7 +85,8 @@ export function planChanges(facts: Facts): ChangePlan {
           `${host} (${installed.hostname}) is a new machine: as ${name}, it gets the secrets and all data`,
         ]),
       ),
-      about('clients', lockoutsOf(nodes)),
+      aboutCosts('clients'),
+      aboutCosts('safety'),
       about('overcommit', nodes.flatMap(overcommitOn)),
       ...surplus.filter((voter) => !replaced.includes(voter)).map(questionOnVoter),
       questionOnDifferences(differences.filter((each) => !unasked.includes(each))),
@@ -109,6 +102,19 @@ export function updatesIn(differences: Differences): Differences {
 /** One question covers all, because some of them alone would lock everyone out. */
 export function questionOnDifferences(differences: Differences): Question {
   return { topic: 'replicated', effects: differences.map(({ action }) => action) };
+}
+
+/**
+ * Whether a surplus voter has been down since the start of the run, and another voter takes its name. Its
+ * removal then needs no consent. `names`: those of the other voters.
+ */
+export function isReplaced(
+  { id, connected }: MemberStatus,
+  { view }: Pick<Facts, 'view'>,
+  names: readonly string[],
+): boolean {
+  const wasConnected = view?.members.find((member) => member.id === id)?.connected === true;
+  return names.includes(nodeNameOf(id)) && !connected && !wasConnected;
 }
 
 export function questionOnVoter(voter: MemberStatus): Question {
@@ -183,38 +189,6 @@ function downtimeOf({ nodes, skipped, view, restartsVoter }: Facts): string[] {
     : [`the cluster is down while a node restarts, because ${describeMinority(down)}`];
 }
 
-/** The cluster itself keeps out a new node that is too small. */
-function evictionOn(
-  { name, files, installed }: SurveyedNode,
-  { memory, statuses, differences }: Facts,
-): string[] {
-  const [before, after] = [
-    memoryOf(installed.files, installed.memoryBytes),
-    memoryOf(files, installed.memoryBytes),
-  ];
-  const isLowered = after < before || statuses.get(name)?.file?.changed.includes('memory') === true;
-  if (installed.identity === null || !isLowered) return [];
-  const mayBeSet = (setting: string): boolean =>
-    [files, installed.files].some((each) => valueIn(each['kvorum.conf'], setting) !== null) ||
-    differences?.some(({ text }) => text.startsWith(`${setting} `)) === true;
-  const subject = `with ${sizeOf(after)} of memory, ${name}`;
-  if (memory === null)
-    return mayBeSet('maxmemory-policy')
-      ? [`${subject} may evict keys; no node is serving, so the size of the data is unknown`]
-      : [];
-  // The smallest node already sets the limit, unless the cluster has found it too small.
-  const hasUndersized = [...statuses.values()].some(({ alarms }) =>
-    alarms?.some((alarm) => alarm.name === 'member-too-small'),
-  );
-  if (heapOf(after) >= memory.heapBytes && !hasUndersized) return [];
-  const fitting = dataBytesFitting(after, memory, mayBeSet('maxmemory'));
-  return memory.dataBytes <= fitting
-    ? []
-    : [
-        `${subject} holds about ${sizeOf(fitting)} of data, but there are ${sizeOf(memory.dataBytes)}: keys would be evicted, or writes rejected`,
-      ];
-}
-
 function overcommitOn({ name, files, installed }: SurveyedNode): string[] {
   const { memoryBytes } = installed;
   const wanted = memoryOf(files, memoryBytes);
@@ -223,14 +197,4 @@ function overcommitOn({ name, files, installed }: SurveyedNode): string[] {
         `${name} may use ${sizeOf(wanted)} of memory, but its machine has ${sizeOf(memoryBytes)}: the system would kill the node before it is full`,
       ]
     : [];
-}
-
-function lockoutsOf(nodes: readonly SurveyedNode[]): string[] {
-  const valueOf = (files: NodeFiles, name: string): string | null =>
-    valueIn(files['kvorum.conf'], name) ?? valueIn(files['node.conf'], name) ?? files[name]?.trim() ?? null;
-  return Object.entries(CLIENT_SETTINGS).flatMap(([name, required]) =>
-    changes(nodes, (files) => valueOf(files, required) && (valueOf(files, name) ?? ''))
-      ? `${name} changes, which locks out the clients that rely on its old value`
-      : [],
-  );
 }

@@ -3,12 +3,15 @@ import { Consent, outcomeOf } from './consent.ts';
 
 test.each([
   ['eviction', 'stop', 'stop', 'allowEviction'],
+  ['backups', 'stop', 'stop', 'allowBackupLoss'],
+  ['lockout', 'stop', 'stop', 'allowLockout'],
   ['downtime', 'stop', 'stop', 'allowDowntime'],
   ['newCa', 'stop', 'stop', 'newCa'],
   ['voter', 'omit', 'omit', 'prune'],
   ['replicated', 'omit', 'omit', 'prune'],
   ['newMachine', 'stop', 'proceed', null],
   ['clients', 'stop', 'proceed', null],
+  ['safety', 'stop', 'proceed', null],
   ['overcommit', 'stop', 'proceed', null],
 ] as const)(
   '%s: %s after a no, %s without a terminal, and the flag is %s',
@@ -18,7 +21,7 @@ test.each([
       refused,
       unattended,
     ]);
-    const flags = ['allowEviction', 'allowDowntime', 'newCa', 'prune'];
+    const flags = ['allowEviction', 'allowBackupLoss', 'allowLockout', 'allowDowntime', 'newCa', 'prune'];
     expect(flags.filter((each) => outcomeOf(topic, { [each]: true }, false) === 'proceed')).toEqual(
       flag === null ? [] : [flag],
     );

@@ -1,25 +1,42 @@
 /** Which changes need the operator's consent, and how it is given. */
 import { createInterface } from 'node:readline/promises';
 import { CommandError } from '../../common/command-error.ts';
+import type { Harm } from '../../server/config/change-costs.ts';
 import { visible } from '../visible.ts';
 import type { ApplyFlags } from './flags.ts';
 
 export type Topic =
   | 'eviction'
+  | 'backups'
+  | 'lockout'
   | 'downtime'
   | 'newCa'
   | 'newMachine'
   | 'clients'
+  | 'safety'
   | 'overcommit'
   | 'voter'
   | 'replicated';
+
+export const TOPIC_OF: Readonly<Record<Harm, Topic>> = {
+  data: 'eviction',
+  backups: 'backups',
+  lockout: 'lockout',
+  clients: 'clients',
+  peers: 'clients',
+  durability: 'safety',
+  security: 'safety',
+};
 
 export interface Question {
   readonly topic: Topic;
   readonly effects: readonly string[];
 }
 
-type ConsentFlags = Pick<ApplyFlags, 'allowEviction' | 'allowDowntime' | 'newCa' | 'prune'>;
+type ConsentFlags = Pick<
+  ApplyFlags,
+  'allowEviction' | 'allowBackupLoss' | 'allowLockout' | 'allowDowntime' | 'newCa' | 'prune'
+>;
 
 interface Rule {
   readonly prompt: string;
@@ -31,10 +48,13 @@ interface Rule {
 
 const RULES: Readonly<Record<Topic, Rule>> = {
   eviction: { prompt: 'Lower the memory anyway?', flag: 'allowEviction' },
+  backups: { prompt: 'Give up those backups?', flag: 'allowBackupLoss' },
+  lockout: { prompt: 'Lock them out?', flag: 'allowLockout' },
   downtime: { prompt: 'Restart anyway?', flag: 'allowDowntime' },
   newCa: { prompt: 'Do they all have it?', flag: 'newCa' },
   newMachine: { prompt: 'Is that the right machine?' },
   clients: { prompt: 'Are the clients ready for that?' },
+  safety: { prompt: 'Accept that risk?' },
   overcommit: { prompt: 'Install that anyway?' },
   voter: { prompt: 'Remove it?', flag: 'prune', isOptional: true },
   replicated: {

@@ -64,7 +64,9 @@ export async function collectFacts(run: Run): Promise<{ facts: Facts; preflight:
     statuses,
     view: await cluster.view(),
     differences: cluster.hasHadLeader ? await cluster.differences() : [],
-    memory: await cluster.memoryUse(),
+    state: cluster.state,
+    ...(await cluster.usage()),
+    finalizes: flags.finalize === true,
   };
   return { facts, preflight };
 }

@@ -11,6 +11,8 @@ export interface ApplyFlags {
   readonly skip?: readonly string[];
   readonly allowDowntime?: true;
   readonly allowEviction?: true;
+  readonly allowBackupLoss?: true;
+  readonly allowLockout?: true;
   readonly newCa?: true;
   readonly restore?: string | true;
   readonly until?: string;

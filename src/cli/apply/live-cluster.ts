@@ -2,6 +2,7 @@
 import { text as textOf } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
+import type { EncodedState } from '../../server/cluster/declarations.ts';
 import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
 import { hostOf } from '../../server/addresses.ts';
@@ -40,6 +41,8 @@ export type Differences = readonly Required<DeclarationsResponse['differences'][
 export class LiveCluster {
   /** Whether there was a leader at any time in this run. */
   hasHadLeader = false;
+  /** From the latest comparison with the folder; `null` if no leader has reported it. */
+  state: EncodedState | null = null;
   readonly target: ClusterTarget;
   /** Whether any connection to this URL has succeeded. */
   readonly hasRouteTo: (url: string) => boolean;
@@ -74,13 +77,17 @@ export class LiveCluster {
     return new Map((await Promise.all(entries)).flat());
   }
 
-  /** Returns the figures of the serving node with the smallest heap; `null` if none responds. */
-  async memoryUse(): Promise<MemoryUse | null> {
+  /** Returns the memory of the serving node with the smallest heap, if any, and the clients of all. */
+  async usage(): Promise<{ memory: MemoryUse | null; clients: number }> {
     const serving = this.#nodes.filter(({ installed }) => installed.isServing);
-    const all = await Promise.all(
-      serving.map((node) => memoryUseAt(installedUrlOf(node), this.target.secret).catch(() => null)),
+    const answers = await Promise.all(
+      serving.map((node) => usageAt(installedUrlOf(node), this.target.secret).catch(() => null)),
     );
-    return all.filter((use) => use !== null).sort((one, other) => one.heapBytes - other.heapBytes)[0] ?? null;
+    const all = answers.filter((usage) => usage !== null);
+    return {
+      memory: all.sort((one, other) => one.heapBytes - other.heapBytes)[0] ?? null,
+      clients: all.reduce((sum, { clients }) => sum + clients, 0),
+    };
   }
 
   /** Compares the replicated settings and users with the folder. Waits for a leader. */
@@ -106,7 +113,9 @@ export class LiveCluster {
     if (response instanceof RpcError) throw new CommandError(`${url}: ${response.message}`);
     if (response.status === 404) return null;
     if (response.status !== 200) throw new CommandError(`${url}: ${rejectionOf(response)}`);
-    return (response.body as DeclarationsResponse).differences.map((each) => ({
+    const { differences, state = null } = response.body as DeclarationsResponse;
+    this.state = state;
+    return differences.map((each) => ({
       action: `follow the file${each.change === 'removal' ? ', which may lock out clients' : ''}, where ${each.text}`,
       isTooNew: false,
       ...each,
@@ -150,13 +159,21 @@ function installedUrlOf({ url, installed }: SurveyedNode): string {
   return valueIn(installed.files['node.conf'], 'http-url') ?? url;
 }
 
-async function memoryUseAt(url: string, secret: string | null): Promise<MemoryUse | null> {
+async function usageAt(
+  url: string,
+  secret: string | null,
+): Promise<(MemoryUse & { clients: number }) | null> {
   const body = await downloadFrom(url, '/metrics', secretHeaders(secret), RESPONSE_MS_MAX);
   const metrics = 'status' in body ? '' : await textOf(body);
   const read = (name: string): number =>
-    Number(new RegExp(`^kvorum_${name}_bytes\\b.* (\\S+)$`, 'm').exec(metrics)?.[1]);
-  const use = { dataBytes: read('data'), limitBytes: read('data_limit'), heapBytes: read('heap_limit') };
-  return Object.values(use).some(Number.isNaN) ? null : use;
+    Number(new RegExp(`^kvorum_${name}\\b.* (\\S+)$`, 'm').exec(metrics)?.[1]);
+  const usage = {
+    dataBytes: read('data_bytes'),
+    limitBytes: read('data_limit_bytes'),
+    heapBytes: read('heap_limit_bytes'),
+    clients: read('clients'),
+  };
+  return Object.values(usage).some(Number.isNaN) ? null : usage;
 }
 
 export function noRouteError(name: string, reason: string): CommandError {

@@ -3,7 +3,7 @@ import { CommandError } from '../../common/command-error.ts';
 import { MEMBERS_PATH } from '../../server/cluster/membership.ts';
 import { nodeNameOf } from '../../server/node-name.ts';
 import { say } from '../visible.ts';
-import { type Facts, labelOf, questionOnVoter, surplusVoters } from './change-plan.ts';
+import { type Facts, isReplaced, labelOf, questionOnVoter, surplusVoters } from './change-plan.ts';
 import type { Consent } from './consent.ts';
 import { ELECTION_MS_MAX, type LiveCluster, statusAt, waitUntilClear } from './live-cluster.ts';
 
@@ -29,24 +29,15 @@ export class Members {
     }
   }
 
-  /**
-   * Returns the voters that are kept. One that was dead from the start, and has a successor, needs no
-   * consent.
-   */
+  /** Returns the voters that are kept. */
   async removeSurplus(): Promise<string[]> {
     const view = await this.#cluster.view();
     if (view === null) return [];
     const kept: string[] = [];
     for (const voter of surplusVoters(view, this.#facts)) {
-      const { id, connected } = voter;
-      const wasConnected = this.#facts.view?.members.find((member) => member.id === id)?.connected === true;
-      const hasSuccessor = view.configuration.voters.some(
-        (each) => each.id !== id && nodeNameOf(each.id) === nodeNameOf(id),
-      );
-      if (
-        (hasSuccessor && !connected && !wasConnected) ||
-        (await this.#consent.obtain(questionOnVoter(voter)))
-      ) {
+      const { id } = voter;
+      const others = view.configuration.voters.flatMap((each) => (each.id === id ? [] : nodeNameOf(each.id)));
+      if (isReplaced(voter, this.#facts, others) || (await this.#consent.obtain(questionOnVoter(voter)))) {
         await this.#remove(id);
         say(
           `Removed ${labelOf(voter)}. If its machine still exists, run systemctl disable --now kvorum there.`,

@@ -17,3 +17,38 @@ test('keyspace events that an application has enabled differ only from a file th
   expect(changesFor()).toEqual([]);
   expect(changesFor('')).toEqual([['CONFIG', 'SET', NOTIFY_SETTING, '']]);
 });
+
+test.each([
+  ['1', 'removal'],
+  ['1000000', 'update'],
+  ['0', 'update'],
+])('maxmemory %s is a change of the kind %s', (value, change) => {
+  const harness = new Harness();
+  harness.run('SET', 'key', 'value');
+  harness.run('CONFIG', 'SET', 'maxmemory', '2000000');
+  const settings = new Map([['maxmemory', { location: '', value }]]);
+  const declarations = new Declarations({ settings, users: new Map() }, null, catalogue);
+  expect(declarations.differences(harness.store, new Users(null, catalogue))).toMatchObject([{ change }]);
+});
+
+test.each([
+  [
+    'on sesame',
+    /^rule 2 of the user, counted after its name, is not valid: write > before a password(?!.*sesame)/,
+  ],
+  [
+    'on +aB3/sesame',
+    /^rule 2 of the user, counted after its name, is not valid: Unknown command(?!.*sesame)/,
+  ],
+  ['on >a cart:*', /^rule 3 of the user, cart:\*, is not valid: .*~ before a key pattern/],
+  ['on @all', /^rule 2 of the user, @all, is not valid: did you mean \+@all\?/],
+  ['on +@reed', /^rule 2 of the user, \+@reed, is not valid: did you mean \+@read\?/],
+  ['on +hgetal', /did you mean \+hgetall\?$/],
+  ['on alkeys', /did you mean allkeys\?$/],
+  ['on # for the shop', /it begins a comment/],
+])('the rules %j get advice that shows no password', (line, message) => {
+  const users = new Map([['shop', { location: 'file:1', rules: line.split(' ') }]]);
+  expect(() => new Declarations({ settings: new Map(), users }, null, catalogue)).toThrow(
+    new RegExp(message.source.replace(/^\^/, '^file:1: ')),
+  );
+});

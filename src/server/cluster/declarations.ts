@@ -6,13 +6,16 @@
  * From then on the log decides, because nothing tells an edited file from a stale one. A node only reports
  * where its file differs (`file-monitor.ts`), and `kvorum apply` resolves the differences.
  */
+import { toText } from '../../formats/text.ts';
 import { DEFAULT_USER, mergeSelectors, UserRules } from '../../store/acl/rules.ts';
-import type { Catalogue } from '../../store/acl/catalogue.ts';
+import { type Catalogue, CATEGORIES } from '../../store/acl/catalogue.ts';
 import type { Call } from '../../store/command.ts';
+import { incurred } from '../../store/replicated/change-cost.ts';
 import { NOTIFY_SETTING, settings } from '../../store/replicated/settings.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { callOf } from '../../store/table.ts';
 import { Users } from '../access/users.ts';
+import { mostSimilar } from '../config/similar-name.ts';
 import type { Declared } from '../config/file.ts';
 import { ConfigError } from '../config/values.ts';
 
@@ -53,24 +56,42 @@ const OF_USERS = {
   undeclared: ['removal', 'is only in the cluster', 'delete', LOCKS_OUT],
 } as const;
 
+/** The replicated settings and the users, as JSON. It has the hashes of the passwords. */
+export interface EncodedState {
+  readonly settings: readonly (readonly [name: string, value: string])[];
+  readonly users: readonly (readonly [name: string, rules: string])[];
+}
+
+export function encodeState(store: Store, users: Users): EncodedState {
+  return {
+    settings: Array.from(settings.keys(), (name) => [name, store.setting(name)]),
+    users: users.all().map(({ name, rules }) => [name, rules.encode()]),
+  };
+}
+
+export function decodeUsers({ users }: EncodedState): Map<string, UserRules> {
+  return new Map(users.map(([name, rules]) => [name, UserRules.decode(rules)]));
+}
+
 type Store = Pick<StateMachine, 'setting' | 'shard' | 'bytes'>;
 
 export class Declarations {
   /** The writes that create the declared state. They have hashes instead of passwords. */
   readonly calls: Call[] = [];
-  readonly #settings: Declared['settings'];
+  readonly #declared: Declared;
   readonly #users = new Map<string, { readonly words: readonly string[]; readonly rules: UserRules }>();
   /** The user `default` if no line declares it. */
   readonly #initialDefault: UserRules;
 
   /** `password`: that of the node. Throws a {@link ConfigError} for the first invalid user. */
   constructor(declared: Declared, password: string | null, catalogue: Catalogue) {
-    this.#settings = declared.settings;
+    this.#declared = declared;
     const users = new Users(password, catalogue);
     this.#initialDefault = users.default.rules;
     for (const [name, { location, rules: written }] of declared.users) {
       const args = users.prepare(['ACL', 'SETUSER', name, 'reset', ...written]);
-      if (typeof args === 'string') throw new ConfigError(`${location}: ${withoutRule(args, written)}`);
+      if (typeof args === 'string')
+        throw new ConfigError(`${location}: ${withoutRule(args, written, catalogue)}`);
       const rules = new UserRules();
       const words = args.slice(args.lastIndexOf('reset'));
       for (const rule of words) rules.add(rule);
@@ -85,33 +106,59 @@ export class Declarations {
       this.calls.push(callOf(['CONFIG', 'SET', name, value]));
   }
 
+  /** The users of a cluster that has no differences. */
+  get users(): Map<string, UserRules> {
+    const declared = Array.from(this.#users, ([name, { rules }]) => [name, rules] as const);
+    return new Map([[DEFAULT_USER, this.#initialDefault], ...declared]);
+  }
+
+  /** Returns the rules of a user as they are written; `null` if no line declares it. */
+  lineOf(name: string): readonly string[] | null {
+    return this.#declared.users.get(name)?.rules ?? null;
+  }
+
+  /** Returns the users that result from resolving all differences but the removals. */
+  usersWithoutRemovals(actual: ReadonlyMap<string, UserRules>): Map<string, UserRules> {
+    const users = new Map(actual);
+    for (const { change, args } of this.#userDifferences(actual)) {
+      if (change === 'removal') continue;
+      const [, , name = '', ...words] = args;
+      const rules = UserRules.decode((users.get(name) ?? new UserRules()).encode());
+      for (const rule of words) rules.add(rule);
+      users.set(name, rules);
+    }
+    return users;
+  }
+
   /** Returns the differences in the order in which they must be resolved. */
   differences(store: Store, users: Users): Difference[] {
-    return [...this.#settingDifferences(store), ...this.#userDifferences(users)];
+    return [...this.#settingDifferences(store), ...this.#userDifferences(rulesByName(users))];
   }
 
   *#settingDifferences(store: Store): Generator<Difference> {
-    for (const [name, { initial }] of settings) {
-      const declared = this.#settings.get(name)?.value;
+    for (const [name, { initial, costs }] of settings) {
+      const declared = this.#declared.settings.get(name)?.value;
       // Applications enable the events that they need when they start, and shards require their setting.
       const isSetByOthers =
         name === NOTIFY_SETTING || (name === 'cross-slot-requests' && store.shard.hasOthers);
       const [actual, value] = [store.setting(name), declared ?? initial];
       if (actual === value || (isSetByOthers && declared === undefined)) continue;
-      const evicts = name === 'maxmemory' && value !== '0' && Number(value) < store.bytes;
+      const change = { before: actual, after: value, dataBytes: store.bytes };
+      const loss = incurred(name, costs, change).find(({ harm }) => harm === 'data');
       yield {
         kind: 'settings',
-        text: `${name} is "${actual}" in the cluster, but ${declared === undefined ? 'not set' : `"${value}"`} in the file${evicts ? ', which is fewer bytes than the data has' : ''}`,
-        action: `change ${name} from "${actual}" to "${value}"${evicts ? ', which is less than the data, so keys are evicted or writes rejected' : ''}`,
-        change: declared === undefined || evicts ? 'removal' : 'update',
+        // A plan that did not know of the loss can't resolve the difference, because its text is another.
+        text: `${name} is "${actual}" in the cluster, but ${declared === undefined ? 'not set' : `"${value}"`} in the file${loss ? ', which is fewer bytes than the data has' : ''}`,
+        action: `change ${name} from "${actual}" to "${value}"${loss ? `: ${loss.text}` : ''}`,
+        change: declared === undefined || loss ? 'removal' : 'update',
         args: ['CONFIG', 'SET', name, value],
       };
     }
   }
 
-  *#userDifferences(users: Users): Generator<Difference> {
+  *#userDifferences(users: ReadonlyMap<string, UserRules>): Generator<Difference> {
     for (const [name, { words, rules }] of this.#users) {
-      const actual = users.get(name)?.rules;
+      const actual = users.get(name);
       if (actual === undefined) {
         yield ofUser(name, 'missing', words);
         continue;
@@ -123,11 +170,16 @@ export class Declarations {
         yield ofUser(name, 'changed', keepingPasswords);
       yield* extraPasswords(name, extra);
     }
-    if (!this.#users.has(DEFAULT_USER)) yield* undeclaredDefault(users.default.rules, this.#initialDefault);
-    for (const { name } of users.all())
+    if (!this.#users.has(DEFAULT_USER))
+      yield* undeclaredDefault(users.get(DEFAULT_USER) ?? this.#initialDefault, this.#initialDefault);
+    for (const name of users.keys())
       if (name !== DEFAULT_USER && !this.#users.has(name))
         yield { ...ofUser(name, 'undeclared', []), args: ['ACL', 'DELUSER', name] };
   }
+}
+
+export function rulesByName(users: Users): Map<string, UserRules> {
+  return new Map(users.all().map(({ name, rules }) => [name, rules]));
 }
 
 function* undeclaredDefault(actual: UserRules, initial: UserRules): Generator<Difference> {
@@ -176,11 +228,32 @@ function permissionsOf({ selectors }: UserRules): string {
   return JSON.stringify(selectors.map((each) => each.rules()));
 }
 
-/** Rewords an error of ACL SETUSER. A wrong rule may be a password, so only its position is shown. */
-function withoutRule(error: string, rules: readonly string[]): string {
+const KEYWORDS =
+  `on off nopass reset resetpass allkeys resetkeys allchannels resetchannels allcommands nocommands
+  alldbs resetdbs clearselectors +@all`.split(/\s+/);
+/** The rules that are no password: a category, or a pattern with a star. */
+const HARMLESS_TO_SHOW = /^(?:[+-]?@[a-z]+|(?![<>#!]).*\*)$/;
+
+/** Rewords an error of ACL SETUSER. A wrong rule may be a password, so most are shown only by position. */
+function withoutRule(error: string, rules: readonly string[], catalogue: Catalogue): string {
   const merged = mergeSelectors(rules);
   if (typeof merged === 'string') return 'a selector of the user lacks its closing parenthesis';
   const [, rule, problem] = /modifier '(.*)': (.*)$/s.exec(error) ?? [];
   if (rule === undefined) return error.replace(/^\w+ /, '');
-  return `rule ${merged.indexOf(rule) + 1} of the user is not valid: ${problem}`;
+  const shown = HARMLESS_TO_SHOW.test(rule) ? `, ${toText(rule)},` : ', counted after its name,';
+  return `rule ${merged.indexOf(rule) + 1} of the user${shown} is not valid: ${adviceOnRule(rule, catalogue) ?? problem}`;
+}
+
+function adviceOnRule(rule: string, { all }: Catalogue): string | null {
+  if (rule === '#') return 'it begins a comment; move that to a line of its own';
+  const valid = [
+    ...KEYWORDS,
+    ...all.map(({ spec }) => `+${spec.name}`),
+    ...CATEGORIES.map((name) => `+@${name}`),
+  ];
+  const similar = mostSimilar(rule.toLowerCase(), valid);
+  if (similar !== null) return `did you mean ${similar}?`;
+  return /^(?:[<>#!~%&(+-]|db=)/i.test(rule)
+    ? null
+    : 'write > before a password, ~ before a key pattern, & before a channel, and + or - before a command or @category';
 }

@@ -9,7 +9,18 @@
 
 import type { MemberAddress, NodeId } from '../../raft/types.ts';
 import { DATABASES_MAX } from '../../store/entry-format.ts';
+import { type Cost, cost } from '../../store/replicated/change-cost.ts';
 import { type HostPort, PORT_MAX } from '../addresses.ts';
+import {
+  isLowered,
+  isRaised,
+  isSet,
+  isTurnedOff,
+  isTurnedOn,
+  type NodeChange,
+  wasSet,
+} from './change-conditions.ts';
+import { SECRET_CHARS_ADVISED } from './secret-text.ts';
 import {
   InvalidValue,
   readPassword,
@@ -155,6 +166,11 @@ export interface Setting<Value> {
   readonly read: (text: string) => Value;
 }
 
+type ChangeOf<Value> = NodeChange<Value, Config>;
+
+/** A row that also declares what a change can cost; `costs` is empty if every change is harmless. */
+type Row<Value> = Setting<NonNullable<Value>> & { readonly costs: readonly Cost<ChangeOf<Value>>[] };
+
 /** Default offset from the client port to the HTTP port: 6380 → 7380. */
 export const HTTP_PORT_OFFSET = 1000;
 /** The election timeout is ten heartbeats, so this caps it at 10 s. */
@@ -165,7 +181,45 @@ const LEADER_PRIORITY_MAX = 1_000_000;
 /** The lowest memory limit. A node without any data already uses half of this. */
 export const MEMORY_BYTES_MIN: number = 128 * 2 ** 20;
 
-export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Config[Name]>> } = {
+const FSYNC_MODES = ['always', 'interval', 'never'] as const;
+
+const LOCKED_OUT = 'the clients that rely on its old value are locked out';
+const OTHER_FOR_CLIENTS = cost<unknown>('clients', 'changes', LOCKED_OUT);
+const OTHER_FOR_PEERS = cost<unknown>(
+  'peers',
+  'changes',
+  'the nodes and clients that use its old value are cut off',
+);
+const NO_FORWARDING = cost(
+  'clients',
+  'is turned off',
+  'clients that do not follow redirects get errors',
+  ({ allBefore, allAfter }: ChangeOf<boolean>) => allBefore.proxy && !allAfter.proxy,
+);
+const WEAK_SECRET = cost(
+  'security',
+  `is removed, or has fewer than ${SECRET_CHARS_ADVISED} characters`,
+  'strangers can get in',
+  ({ after }: ChangeOf<string | null>) => (after ?? '').length < SECRET_CHARS_ADVISED,
+);
+
+function keepsBackupLocation({ allBefore, allAfter }: ChangeOf<unknown>): boolean {
+  return allBefore.backupTo !== null && allBefore.backupTo === allAfter.backupTo;
+}
+
+function backupHistoryMs({ backupKeep, backupEveryMs }: Config): number {
+  return backupKeep * backupEveryMs;
+}
+
+function isAudited(level: LogLevel): boolean {
+  return LOG_LEVELS.indexOf(level) <= LOG_LEVELS.indexOf('info');
+}
+
+function hasSentinelClients({ allBefore, allAfter }: ChangeOf<unknown>): boolean {
+  return allBefore.sentinelPort !== null && allAfter.sentinelPort !== null;
+}
+
+export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = {
   id: {
     flag: 'id',
     argument: '<name>',
@@ -173,6 +227,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Name of this node in the cluster: up to 64 letters, digits, "_", "." and "-". It belongs to the data directory and is never reused. With "auto" the node takes the name in its directory; with an empty directory it generates a name, and replaces the member that had its --http-url.',
     default: 'n1',
     read: readId,
+    costs: [cost('peers', 'changes', 'the node does not start with its data directory')],
   },
   port: {
     flag: 'port',
@@ -180,6 +235,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'TCP port for Redis clients; 0 takes a free one.',
     default: '6380',
     read: wholeNumber(0, PORT_MAX),
+    costs: [OTHER_FOR_CLIENTS],
   },
   httpPort: {
     flag: 'http-port',
@@ -187,6 +243,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'TCP port for the other nodes and for the HTTP API; 0 takes a free one.',
     defaultNote: `the port of this node's URL in \`--peers\` or \`--http-url\`; without both, \`--port\` + ${HTTP_PORT_OFFSET}, or \`--tls-port\` + ${HTTP_PORT_OFFSET} with \`--port 0\``,
     read: wholeNumber(0, PORT_MAX),
+    costs: [OTHER_FOR_PEERS],
   },
   host: {
     flag: 'host',
@@ -195,6 +252,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Address that all ports are bound to. Anything but loopback needs --cluster-secret and --password.',
     default: '127.0.0.1',
     read: readHost,
+    costs: [
+      cost(
+        'peers',
+        'changes to a single address',
+        'the node is not reachable at any other',
+        ({ after }) => after !== '0.0.0.0' && after !== '::',
+      ),
+    ],
   },
   dataDir: {
     flag: 'data-dir',
@@ -203,6 +268,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Directory for the log and the snapshots. It is created if missing. Only one node can use it at a time.',
     default: './data',
     read: readPath,
+    costs: [cost('durability', 'changes', 'the node has no data, unless you have moved it there')],
   },
   peers: {
     flag: 'peers',
@@ -211,6 +277,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Initial members of a new cluster, this node included, for example n1=http://10.0.0.1:7380,n2=http://10.0.0.2:7380. Must be the same on every node. Later the data directory names the members, and this setting only gives their addresses.',
     defaultNote: 'none: a cluster of one node',
     read: readPeers,
+    costs: [],
   },
   requireBootstrapMarker: {
     flag: 'require-bootstrap-marker',
@@ -219,6 +286,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Bootstrap a cluster only if the data directory contains a file named "new-cluster", which the node then deletes. Nodes that have lost their disks therefore never start an empty cluster.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost(
+        'durability',
+        'is turned off',
+        'nodes that have lost their disks can start an empty cluster',
+        isTurnedOff,
+      ),
+    ],
   },
   join: {
     flag: 'join',
@@ -227,6 +302,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'HTTP address of any node of the cluster that this new node joins. The node receives the data and becomes a voter when it has caught up. With "wait" it waits for "kvorum cluster add". A node that is a member already ignores this setting.',
     defaultNote: 'none',
     read: (text) => (text === 'wait' ? text : readUrl(text)),
+    costs: [],
   },
   learner: {
     flag: 'learner',
@@ -234,6 +310,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'With --join: receive the data, but do not vote until "kvorum cluster promote".',
     default: 'false',
     read: readSwitch,
+    costs: [],
   },
   replace: {
     flag: 'replace',
@@ -241,6 +318,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'With --join: replace this voter, which is removed when the new node has caught up.',
     defaultNote: 'none',
     read: readId,
+    costs: [cost('peers', 'is set', 'that voter is removed permanently', isSet)],
   },
   removeLearnersAfterMs: {
     flag: 'remove-learners-after',
@@ -249,6 +327,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'While this node leads, remove a learner that has not finished joining and has been silent for this long, or "never".',
     default: '1d',
     read: durationOrNever,
+    costs: [
+      cost(
+        'peers',
+        'is lowered',
+        'a new node that is silent for that long is removed permanently',
+        isLowered,
+      ),
+    ],
   },
   removeVotersAfterMs: {
     flag: 'remove-voters-after',
@@ -257,6 +343,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'While this node leads, remove a voter that has been silent for this long, if three voters remain. A removal is final.',
     default: 'never',
     read: durationOrNever,
+    costs: [
+      cost(
+        'peers',
+        'is set or lowered',
+        'a voter that is down for that long is removed permanently',
+        isLowered,
+      ),
+    ],
   },
   httpUrl: {
     flag: 'http-url',
@@ -264,6 +358,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'URL at which the other nodes reach this node, for example http://10.0.0.4:7380.',
     defaultNote: "this node's URL in `--peers`; without peers, the address that the HTTP port is bound to",
     read: readUrl,
+    costs: [OTHER_FOR_PEERS],
   },
   announce: {
     flag: 'announce',
@@ -271,6 +366,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'Address at which clients reach this node, used in redirects.',
     defaultNote: 'the address that the client port is bound to',
     read: readHostPort,
+    costs: [OTHER_FOR_CLIENTS],
   },
   fsync: {
     flag: 'fsync',
@@ -278,7 +374,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'When the log is synced to the disk: "always" before a write is acknowledged, "interval" once every --fsync-interval, "never" when the operating system decides. Only with "always" do acknowledged writes survive a power failure.',
     default: 'always',
-    read: oneOf(['always', 'interval', 'never']),
+    read: oneOf(FSYNC_MODES),
+    costs: [
+      cost(
+        'durability',
+        'syncs less often',
+        'a power failure can lose acknowledged writes',
+        ({ before, after }) => FSYNC_MODES.indexOf(after) > FSYNC_MODES.indexOf(before),
+      ),
+    ],
   },
   fsyncIntervalMs: {
     flag: 'fsync-interval',
@@ -286,6 +390,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'Milliseconds between two syncs with --fsync interval.',
     default: '1000',
     read: wholeNumber(1, 60_000),
+    costs: [
+      cost(
+        'durability',
+        'is raised',
+        'a power failure can lose more acknowledged writes',
+        (change) => isRaised(change) && change.allAfter.fsync === 'interval',
+      ),
+    ],
   },
   snapshotEntries: {
     flag: 'snapshot-entries',
@@ -294,6 +406,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Take a snapshot and compact the log after this many log entries, or after entries that took 10 s to apply. An entry is a batch of writes.',
     default: '100000',
     read: wholeNumber(1, 1_000_000_000),
+    costs: [],
   },
   snapshotBytes: {
     flag: 'snapshot-bytes',
@@ -302,6 +415,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Take a snapshot and compact the log after this many bytes of log entries, of which each counts at least 4 KiB with --fsync always. If the last snapshot was larger than this, all snapshot limits grow in proportion.',
     default: '64mb',
     read: size(1024, 2 ** 40),
+    costs: [],
   },
   backupTo: {
     flag: 'backup-to',
@@ -310,6 +424,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Directory or s3://bucket/prefix for scheduled backups and the log between them. If several nodes share a target, only one of them writes to it. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE.',
     defaultNote: 'none',
     read: readBackupTarget,
+    costs: [
+      cost('durability', 'is removed', 'no more backups are written', isTurnedOff),
+      cost(
+        'durability',
+        'names another location',
+        'a restore no longer finds the existing backups by itself',
+        (change) => wasSet(change) && isSet(change),
+      ),
+    ],
   },
   backupEveryMs: {
     flag: 'backup-every',
@@ -317,6 +440,17 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'With --backup-to: time between two backups, with s, m, h or d.',
     default: '1h',
     read: readDuration,
+    costs: [
+      cost(
+        'backups',
+        'is lowered without a matching rise of backup-keep',
+        'new backups displace the existing ones sooner',
+        (change) =>
+          isLowered(change) &&
+          keepsBackupLocation(change) &&
+          backupHistoryMs(change.allAfter) < backupHistoryMs(change.allBefore),
+      ),
+    ],
   },
   backupKeep: {
     flag: 'backup-keep',
@@ -324,6 +458,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'With --backup-to: number of backups that are kept, with the log since the oldest.',
     default: '24',
     read: wholeNumber(1, 10_000),
+    costs: [
+      cost(
+        'backups',
+        'is lowered',
+        'all backups but that number of the newest are deleted, with their log',
+        (change) => isLowered(change) && keepsBackupLocation(change),
+      ),
+    ],
   },
   backupLogEveryMs: {
     flag: 'backup-log-every',
@@ -335,6 +477,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       if (readDuration(text) > readDuration('1h')) throw new InvalidValue('is too long; use 1s to 1h');
       return readDuration(text);
     },
+    costs: [
+      cost(
+        'durability',
+        'is raised',
+        'a restore after the loss of all nodes lacks more writes',
+        (change) => isRaised(change) && keepsBackupLocation(change),
+      ),
+    ],
   },
   requireBackupMarker: {
     flag: 'require-backup-marker',
@@ -343,6 +493,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'With --backup-to: write backups only while the location contains a file named "kvorum-backups", and otherwise raise an alarm. This detects storage that is not mounted or was emptied.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost(
+        'durability',
+        'is turned off',
+        'backups to storage that is not mounted raise no alarm',
+        (change) => isTurnedOff(change) && keepsBackupLocation(change),
+      ),
+    ],
   },
   compareEveryMs: {
     flag: 'compare-every',
@@ -352,6 +510,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: '600000',
     otherwise: 'the nodes compare their data less often',
     read: wholeNumber(0, 86_400_000),
+    costs: [
+      cost(
+        'durability',
+        'is set to 0',
+        'a node whose data differs goes unnoticed',
+        ({ after }) => after === 0,
+      ),
+    ],
   },
   heartbeatMs: {
     flag: 'heartbeat',
@@ -361,6 +527,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: '100',
     otherwise: 'the node with the shortest heartbeat starts needless elections',
     read: wholeNumber(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX),
+    costs: [cost('peers', 'is lowered', 'a busy node is taken for a failed one sooner', isLowered)],
   },
   leaderPriority: {
     flag: 'leader-priority',
@@ -368,6 +535,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: `Preference for this node as the leader, 0 to ${LEADER_PRIORITY_MAX}. Leadership moves to the healthy, caught-up voter with the highest priority.`,
     default: '0',
     read: wholeNumber(0, LEADER_PRIORITY_MAX),
+    costs: [],
   },
   memory: {
     flag: 'memory',
@@ -376,6 +544,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Memory that the process may use, at least 128mb. About half of it is for data. When that half is full, writes are rejected or keys are evicted, as with maxmemory. The node with the least memory sets the limit for all.',
     defaultNote: "the memory limit of the container, otherwise half of the machine's memory",
     read: size(MEMORY_BYTES_MIN, 2 ** 44),
+    costs: [
+      cost(
+        'data',
+        'is too small for the data, by an estimate',
+        'keys are evicted or writes rejected',
+        ({ usage }) => usage.memoryShortage ?? false,
+      ),
+    ],
   },
   clusterSecret: {
     flag: 'cluster-secret',
@@ -385,6 +561,16 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     defaultNote: 'none: only allowed on loopback or with `--insecure`',
     secret: true,
     read: readClusterSecret,
+    costs: [
+      cost(
+        'peers',
+        'loses a secret',
+        'the nodes and tools that have only that one are locked out',
+        ({ before, after }) =>
+          before?.split(' ').some((secret) => after?.split(' ').includes(secret) !== true) ?? false,
+      ),
+      WEAK_SECRET,
+    ],
   },
   password: {
     flag: 'password',
@@ -396,6 +582,8 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     otherwise:
       'a node without a password admits every client, unless ACL SETUSER has given the user default a password',
     read: readPassword,
+    // `kvorum apply` keeps the old password valid, and asks before it removes that.
+    costs: [WEAK_SECRET],
   },
   resetDefault: {
     flag: 'reset-default',
@@ -404,6 +592,20 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'When this node has started, give the user default all permissions and reset its password to --password, on all nodes. Use this if no administrator can log in.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost(
+        'clients',
+        'is turned on',
+        'every start discards the other passwords of the user default',
+        isTurnedOn,
+      ),
+      cost(
+        'security',
+        'is turned on',
+        'every start enables the user default, with all permissions',
+        isTurnedOn,
+      ),
+    ],
   },
   insecure: {
     flag: 'insecure',
@@ -411,6 +613,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'Allow an address other than loopback without a cluster secret or without a password.',
     default: 'false',
     read: readSwitch,
+    costs: [cost('security', 'is turned on', 'the node would start without its secrets', isTurnedOn)],
   },
   development: {
     flag: 'development',
@@ -419,6 +622,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Do not warn, in the log or in kvorum doctor, about short secrets, voters that share a machine, or a loopback address in --announce. Changes nothing else.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost(
+        'security',
+        'is turned on',
+        'nothing warns of short secrets, or of voters that share a machine',
+        isTurnedOn,
+      ),
+    ],
   },
   tlsCert: {
     flag: 'tls-cert',
@@ -427,6 +638,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'PEM file with the certificate of this node, followed by any intermediate CAs. Turns TLS on for clients, the HTTP API and the other nodes. The three TLS files are read again when they change.',
     defaultNote: 'none',
     read: readPath,
+    costs: [
+      cost(
+        'clients',
+        'is set or removed',
+        'clients must turn TLS on or off too',
+        (change) => wasSet(change) !== isSet(change),
+      ),
+      cost('security', 'is removed', 'traffic is not encrypted', isTurnedOff),
+    ],
   },
   tlsKey: {
     flag: 'tls-key',
@@ -434,6 +654,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'PEM file with the private key of --tls-cert, without a passphrase.',
     defaultNote: 'none',
     read: readPath,
+    costs: [],
   },
   tlsCa: {
     flag: 'tls-ca',
@@ -441,6 +662,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'PEM file with the CAs that sign the certificates of nodes and clients.',
     defaultNote: 'none',
     read: readPath,
+    costs: [
+      cost(
+        'peers',
+        'names another file',
+        'certificates from the CAs that it lacks are rejected',
+        (change) => wasSet(change) && isSet(change),
+      ),
+    ],
   },
   tlsPort: {
     flag: 'tls-port',
@@ -449,6 +678,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Separate TCP port for Redis clients with TLS. --port is then open only with --tls-allow-plain.',
     defaultNote: 'none: clients with TLS use `--port`',
     read: wholeNumber(0, PORT_MAX),
+    costs: [OTHER_FOR_CLIENTS],
   },
   tlsAllowPlain: {
     flag: 'tls-allow-plain',
@@ -457,6 +687,10 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'While a running cluster changes to TLS: also talk to clients and nodes that have no TLS yet.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost('clients', 'is turned off', 'clients and nodes without TLS are locked out', isTurnedOff),
+      cost('security', 'is turned on', 'clients can send passwords and data unencrypted', isTurnedOn),
+    ],
   },
   tlsCertUsers: {
     flag: 'tls-cert-users',
@@ -465,6 +699,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Log a client in as the user that the common name (CN) of its certificate names, without a password.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost('clients', 'is turned off', 'clients that log in with a certificate are locked out', isTurnedOff),
+      cost(
+        'security',
+        'is turned on',
+        'any certificate from the CA logs in as the user that it names, without a password',
+        isTurnedOn,
+      ),
+    ],
   },
   maxClients: {
     flag: 'max-clients',
@@ -473,12 +716,27 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Maximum number of client connections; lower if the process may not open that many files. Further connections get an error and are closed.',
     default: '10000',
     read: wholeNumber(1, 1_000_000),
+    costs: [
+      cost(
+        'lockout',
+        'is lowered to the number of connected clients or below',
+        'some of them cannot connect again',
+        (change) => isLowered(change) && change.after <= change.usage.clients,
+      ),
+      cost(
+        'clients',
+        'is lowered',
+        'connections beyond that number are rejected',
+        (change) => isLowered(change) && change.after > change.usage.clients,
+      ),
+    ],
   },
   ioThreads: {
     flag: 'io-threads',
     argument: '<count>',
     description: 'Has no effect, and is accepted for compatibility: the main thread writes all replies.',
     read: wholeNumber(1, 16),
+    costs: [],
   },
   maxRequestBytes: {
     flag: 'max-request-bytes',
@@ -489,6 +747,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     otherwise: 'one node rejects requests that the other accepts',
     // Measured: 100 MB take three nodes 4 to 5 s; with 300 MB the leader is busy beyond an election timeout.
     read: size(1024, 128 * 2 ** 20),
+    costs: [cost('clients', 'is lowered', 'larger requests are rejected', isLowered)],
   },
   databases: {
     flag: 'databases',
@@ -497,6 +756,9 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: '16',
     otherwise: 'the number of databases changes with the leader',
     read: wholeNumber(1, DATABASES_MAX),
+    costs: [
+      cost('clients', 'is lowered', 'clients cannot select a higher database that is empty', isLowered),
+    ],
   },
   followerReads: {
     flag: 'follower-reads',
@@ -505,6 +767,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Run reads on the node that receives them, as after READONLY. Reads stay linearizable: a follower asks the leader how current its data must be.',
     default: 'false',
     read: readSwitch,
+    costs: [],
   },
   relaxedOrder: {
     flag: 'relaxed-order',
@@ -513,6 +776,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'At a proxy of several shards: send the pipelined requests of a connection to all shards concurrently, so that they take effect in order only within each hash slot, as with a cluster client.',
     default: 'false',
     read: readSwitch,
+    costs: [
+      cost(
+        'durability',
+        'is turned on',
+        'the requests of a pipeline can take effect out of order',
+        isTurnedOn,
+      ),
+    ],
   },
   clusterEnabled: {
     flag: 'cluster-enabled',
@@ -521,6 +792,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'With "no", the node is a proxy: it serves all requests, like a single Redis server. It forwards them to the leader, rejects CLUSTER commands, and reports cluster_enabled:0. Implies --standalone. Replication is not affected.',
     default: 'yes',
     read: readSwitch,
+    costs: [OTHER_FOR_CLIENTS],
   },
   standalone: {
     flag: 'standalone',
@@ -530,6 +802,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: 'false',
     defaultWith: { applies: ({ clusterEnabled }) => !clusterEnabled, value: 'true' },
     read: readSwitch,
+    costs: [NO_FORWARDING],
   },
   sentinelPort: {
     flag: 'sentinel-port',
@@ -538,6 +811,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'TCP port at which Redis Sentinel clients look up the leader, usually 26379; 0 takes a free one. The node then forwards requests as with --proxy.',
     defaultNote: 'none',
     read: wholeNumber(0, PORT_MAX),
+    costs: [cost('clients', 'changes or is removed', LOCKED_OUT, wasSet)],
   },
   sentinelName: {
     flag: 'sentinel-name',
@@ -545,6 +819,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'With --sentinel-port: the master name that clients ask for. Use the same on every node.',
     default: 'mymaster',
     read: readSentinelName,
+    costs: [cost('clients', 'changes', LOCKED_OUT, hasSentinelClients)],
   },
   sentinelPassword: {
     flag: 'sentinel-password',
@@ -554,6 +829,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     defaultNote: 'none: anyone may look up the addresses of the nodes',
     secret: true,
     read: readPassword,
+    costs: [
+      cost('clients', 'changes', LOCKED_OUT, hasSentinelClients),
+      cost(
+        'security',
+        'is removed',
+        'anyone can look up the addresses of the nodes',
+        (change) => isTurnedOff(change) && hasSentinelClients(change),
+      ),
+    ],
   },
   proxy: {
     flag: 'proxy',
@@ -563,6 +847,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: 'false',
     defaultWith: { applies: ({ standalone }) => standalone, value: 'true' },
     read: readSwitch,
+    costs: [NO_FORWARDING],
   },
   unknownOutcome: {
     flag: 'unknown-outcome',
@@ -576,6 +861,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       value: 'disconnect',
     },
     read: oneOf(UNKNOWN_OUTCOMES),
+    costs: [],
   },
   logLevel: {
     flag: 'log-level',
@@ -583,6 +869,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: `Lowest level that is logged: ${LOG_LEVELS.join(', ')}.`,
     default: 'info',
     read: oneOf(LOG_LEVELS),
+    costs: [
+      cost(
+        'security',
+        'is raised above info',
+        'the log has no audit trail',
+        ({ before, after }) => isAudited(before) && !isAudited(after),
+      ),
+    ],
   },
   logFormat: {
     flag: 'log-format',
@@ -591,6 +885,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
       'Log format: "text" for people, "json" for programs, "auto" for text on a terminal and JSON elsewhere.',
     default: 'auto',
     read: oneOf(['auto', 'json', 'text']),
+    costs: [],
   },
 };
 

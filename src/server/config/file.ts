@@ -85,8 +85,8 @@ const HAS_NO_BREAK_SPACE =
   'has a no-break space, which does not separate words; replace it with an ordinary space';
 
 /** Throws a {@link ConfigError} with one line for each directive that can't be used. */
-export function readConfigFile(path: string): ConfigFile {
-  return new FileReader(path);
+export function readConfigFile(path: string, readLines: typeof linesOf = linesOf): ConfigFile {
+  return new FileReader(path, readLines);
 }
 
 class FileReader implements ConfigFile {
@@ -99,13 +99,15 @@ class FileReader implements ConfigFile {
   readonly unmet: string[] = [];
   readonly lines: string[] = [];
   readonly paths: string[] = [];
+  readonly #readLines: typeof linesOf;
   readonly #directives: Directive[] = [];
   readonly #problems: string[] = [];
   /** Redis makes `dir` its working directory, so the paths in its directives are relative to that. */
   #redisDirectory = '.';
 
-  constructor(path: string) {
+  constructor(path: string, readLines: typeof linesOf) {
     this.path = path;
+    this.#readLines = readLines;
     // A stray argument may be the second word of an unquoted secret.
     const shown = path.endsWith('.conf') || existsSync(path) ? path : 'that an argument names';
     this.#attempt(`the configuration file ${shown}`, () => this.#collect(path, []));
@@ -135,7 +137,7 @@ class FileReader implements ConfigFile {
 
   #linesOf(path: string): Line[] {
     this.paths.push(resolve(path));
-    return linesOf(path);
+    return this.#readLines(path);
   }
 
   #last(name: string): Directive | undefined {

@@ -20,7 +20,11 @@ export interface Line {
 
 /** Returns the lines that are neither empty nor comments. Throws an {@link InvalidValue}. */
 export function linesOf(path: string): Line[] {
-  const content = normalizedText(contentOf(path));
+  return linesIn(normalizedText(contentOf(path)), path);
+}
+
+/** Like {@link linesOf}, for the content of the file as a byte string. */
+export function linesIn(content: string, path: string): Line[] {
   if (content.includes('\0')) throw new InvalidValue('is not a text file; to load data, use kvorum import');
   return content
     .split('\n')

@@ -35,6 +35,17 @@ export function readConfig(
   environment: Environment,
   file?: ConfigFile,
 ): Config {
+  const config = readUncombined(flags, environment, file);
+  checkCombinations(config);
+  return config;
+}
+
+/** Like {@link readConfig}, but accepts settings that contradict each other. */
+export function readUncombined(
+  flags: Readonly<Partial<Record<keyof Config, string | true>>>,
+  environment: Environment,
+  file?: ConfigFile,
+): Config {
   const names = Object.keys(SETTINGS) as (keyof Config)[];
   const dataDir = readOne('dataDir', flags.dataDir, environment, file) ?? '';
   const unconfirmed = unconfirmedAddresses(file, dataDir, environment);
@@ -54,9 +65,7 @@ export function readConfig(
   }
   const read = given as Omit<Config, 'httpPort'> & { readonly httpPort: number | null };
   const httpUrl = read.httpUrl ?? read.peers?.find(({ id }) => id === read.id)?.url ?? null;
-  const config = { ...read, httpUrl, httpPort: read.httpPort ?? defaultHttpPort(read, httpUrl) };
-  checkCombinations(config);
-  return config;
+  return { ...read, httpUrl, httpPort: read.httpPort ?? defaultHttpPort(read, httpUrl) };
 }
 
 /** Reads one setting, for a command that needs no others; `null` when it is not given. */

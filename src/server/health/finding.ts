@@ -9,6 +9,7 @@ export interface Finding {
     | 'backups'
     | 'network'
     | 'settings'
+    | 'users'
     | 'addresses'
     | 'versions'
     | 'members'

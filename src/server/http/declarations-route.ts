@@ -7,7 +7,7 @@ import { tooNew } from '../../store/encoding/logged.ts';
 import { callOf } from '../../store/table.ts';
 import type { Users } from '../access/users.ts';
 import { AuditTrail } from '../activity/audit.ts';
-import { Declarations, type Difference } from '../cluster/declarations.ts';
+import { Declarations, type Difference, type EncodedState, encodeState } from '../cluster/declarations.ts';
 import { authorizedDriver, CLUSTER_PATH, type MembershipOptions } from '../cluster/membership.ts';
 import { ConfigError } from '../config/values.ts';
 import { fail } from '../http-failure.ts';
@@ -34,6 +34,8 @@ export interface DeclarationsResponse {
     /** Whether resolving it needs a newer version of the cluster. */
     readonly isTooNew?: boolean;
   })[];
+  /** Missing before release 0.10.0. */
+  readonly state?: EncodedState;
 }
 
 const TEXT = { type: 'string' } as const;
@@ -86,7 +88,7 @@ export function addDeclarationsRoute(
         const isTooNew = tooNew(callOf(args), driver.store.format) !== null;
         return { text, change, action, isTooNew };
       });
-    return { differences } satisfies DeclarationsResponse;
+    return { differences, state: encodeState(driver.store, users) } satisfies DeclarationsResponse;
   });
 }
 

@@ -6,6 +6,9 @@ import { readFile } from 'node:fs/promises';
 import { hostname, totalmem } from 'node:os';
 import type { FastifyInstance } from 'fastify';
 import { machineMemoryShare } from '../../memory/process-memory.ts';
+import type { Users } from '../access/users.ts';
+import { describeOpenUsers } from '../cluster/access-change.ts';
+import { rulesByName } from '../cluster/declarations.ts';
 import type { Backups } from '../backup/backups.ts';
 import { judgeArchiveSpace } from '../backup/space-finding.ts';
 import { authorizedDriver, type MembershipOptions } from '../cluster/membership.ts';
@@ -44,6 +47,7 @@ interface Examined {
   readonly tls: NodeTls | null;
   readonly backups: Pick<Backups, 'space'>;
   readonly limits: LimitLog;
+  readonly users: Users;
 }
 
 export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions, examined: Examined): void {
@@ -59,7 +63,8 @@ export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions,
   });
 }
 
-async function examine(driver: Driver, { config, tls, backups, limits }: Examined): Promise<Examination> {
+async function examine(driver: Driver, examined: Examined): Promise<Examination> {
+  const { config, tls, backups, limits, users } = examined;
   const memory = config.memory ?? machineMemoryShare();
   const others = driver.status().members.filter(({ self }) => !self);
   const archive = await backups.space();
@@ -69,6 +74,7 @@ async function examine(driver: Driver, { config, tls, backups, limits }: Examine
     ...(await Promise.all(others.map((member) => examineLink(member, config)))),
     ...judgeLimits(limits.recent),
     ...judgeScriptStalls(driver.activity.stalls, driver.store),
+    ...(driver.leading ? judgeUsers(users, config) : []),
   ];
   const rejected = tls?.clientProblem ?? null;
   if (rejected !== null)
@@ -90,6 +96,14 @@ async function examine(driver: Driver, { config, tls, backups, limits }: Examine
     development,
     now: Date.now(),
   };
+}
+
+/** On a node that is meant to have no password, the warnings about its settings say who has access. */
+function judgeUsers(users: Users, { password }: Config): Finding[] {
+  if (password === null && users.open) return [];
+  const open = describeOpenUsers(rulesByName(users));
+  const remedy = 'replace nopass with a password in the rules of each, or turn it off';
+  return [finding('users', open ?? 'every enabled user needs a password', open !== null, remedy)];
 }
 
 async function examineLink({ id, url }: MemberStatus, { heartbeatMs }: Config): Promise<Finding> {

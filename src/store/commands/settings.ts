@@ -1,19 +1,7 @@
 /** CONFIG SET: replicated settings that apply to all nodes. */
 import { type DataCommand, type MinFormat, type Run } from '../command.ts';
 import { rejectionOf, rejectWith, SYNTAX_ERROR } from '../errors.ts';
-import {
-  displayedValue,
-  fixedSettings,
-  FORMAT_8_STEP_LIMIT_MAX,
-  namesOverwrites,
-  NOTIFY_SETTING,
-  COMPUTE_LIMIT_SETTING,
-  READ_LEASE_SETTING,
-  REQUEST_LIMIT_SETTING,
-  settings,
-  STEP_LIMIT_SETTING,
-  TIMEOUT_SETTING,
-} from '../replicated/settings.ts';
+import { displayedValue, fixedSettings, settings, TIMEOUT_SETTING } from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { followsRedis8, FORMAT_MAX, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
@@ -40,23 +28,9 @@ export function settingsProblem(args: readonly string[]): string | null {
   return rejectionOf(() => valuesOf(args, FORMAT_MAX));
 }
 
-/** The settings that were added after log format 6, each with the format that it requires. */
-const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
-  [CROSS_SLOT_SETTING, FORMAT_OF.shards],
-  [STEP_LIMIT_SETTING, FORMAT_OF.scriptStepLimit],
-  [REQUEST_LIMIT_SETTING, FORMAT_OF.stepLimit],
-  [READ_LEASE_SETTING, FORMAT_OF.readLease],
-  [COMPUTE_LIMIT_SETTING, FORMAT_OF.computeLimit],
-  ['busy-reply-threshold', FORMAT_OF.redis8],
-  ['lua-time-limit', FORMAT_OF.redis8],
-]);
-
 /** Returns the format that a parameter requires for this value; 0 if it requires log format 6 or older. */
 function formatOfSetting(name: string, text: string): number {
-  if (name === STEP_LIMIT_SETTING && Number(text) > FORMAT_8_STEP_LIMIT_MAX) return FORMAT_OF.stepLimit;
-  const isNewValue =
-    name === NOTIFY_SETTING ? namesOverwrites(text) : name === TIMEOUT_SETTING && text !== '0';
-  return isNewValue ? FORMAT_OF.redis8 : (NEWER_SETTINGS.get(name) ?? 0);
+  return settings.get(aliases.get(name) ?? name)?.minFormat?.(text) ?? 0;
 }
 
 /** Returns the parameter of a CONFIG SET that requires the highest format. */

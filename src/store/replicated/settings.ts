@@ -5,6 +5,7 @@
  */
 import { parseInteger } from '../base/integer.ts';
 import { FORMAT_OF } from '../entry-format.ts';
+import { type Cost, cost } from './change-cost.ts';
 
 export interface Setting {
   readonly name: string;
@@ -13,6 +14,17 @@ export interface Setting {
   readonly summary: string;
   /** Returns the value in its normal form, or a description of the problem. */
   readonly parse: (text: string) => { readonly value: string } | { readonly problem: string };
+  /** What a change can cost; empty if every change is harmless. */
+  readonly costs: readonly Cost<Change>[];
+  /** Returns the log format that the value needs; `null` if every value works in format 6 and older. */
+  readonly minFormat: ((text: string) => number) | null;
+}
+
+export interface Change {
+  readonly before: string;
+  readonly after: string;
+  /** The size of the cluster's data. */
+  readonly dataBytes: number;
 }
 
 /** The flags of `notify-keyspace-events` that `A` stands for. */
@@ -149,30 +161,59 @@ export function initialValue({ name, initial }: Pick<Setting, 'name' | 'initial'
   return isOlder ? String(FORMAT_8_STEP_LIMIT_DEFAULT) : initial;
 }
 
+/** For a limit that 0 turns off. */
+function isLowered({ before, after }: Change): boolean {
+  return (Number(after) || Infinity) < (Number(before) || Infinity);
+}
+
+function becomes(value: string): (change: Change) => boolean {
+  return ({ after }) => after === value;
+}
+
+function evictsMore({ before, after }: Change): boolean {
+  const [was, is] = [before.split('-')[0], after.split('-')[0]];
+  return is !== was && (is === 'allkeys' || was === 'noeviction');
+}
+
+function losesEvents({ before, after }: Change): boolean {
+  const flagsOf = (text: string): Set<string> => new Set(text.replace('A', ALL_EVENTS.join('')));
+  return !flagsOf(before).isSubsetOf(flagsOf(after));
+}
+
+const LOWER_STEP_LIMIT = cost('clients', 'is lowered', 'requests that need more steps fail', isLowered);
+
 const SETTINGS: readonly Setting[] = [
   {
     name: 'acllog-max-len',
     initial: '128',
     summary: 'Maximum number of entries in ACL LOG',
     parse: whole(0, INT64_MAX),
+    costs: [cost('security', 'is set to 0', 'denied requests are not recorded', becomes('0'))],
+    minFormat: null,
   },
   {
     name: 'busy-reply-threshold',
     initial: '5000',
     summary: 'Has no effect: scripts are stopped by script-step-limit, not after a time',
     parse: whole(0, INT64_MAX),
+    costs: [],
+    minFormat: () => FORMAT_OF.redis8,
   },
   {
     name: 'cross-slot-requests',
     initial: 'yes',
     summary: 'Whether a request may use keys of several slots; must be no before a second shard is added',
     parse: oneOf(['yes', 'no']),
+    costs: [cost('clients', 'is turned off', 'requests with keys of several slots fail', becomes('no'))],
+    minFormat: () => FORMAT_OF.shards,
   },
   {
     name: 'latency-monitor-threshold',
     initial: '0',
     summary: 'Shortest event that LATENCY records, in milliseconds; 0 records none',
     parse: whole(0, INT64_MAX),
+    costs: [],
+    minFormat: null,
   },
   {
     name: 'maxmemory',
@@ -180,6 +221,21 @@ const SETTINGS: readonly Setting[] = [
     summary:
       'Approximate limit for keys and values on each node, in bytes; 0: as much as the voters have memory for. A higher value is rejected',
     parse: memory,
+    costs: [
+      cost(
+        'data',
+        'is less than the data',
+        'keys are evicted or writes rejected at once',
+        ({ after, dataBytes }) => after !== '0' && Number(after) < dataBytes,
+      ),
+      cost(
+        'clients',
+        'is lowered',
+        'keys are evicted or writes rejected sooner',
+        (change) => isLowered(change) && Number(change.after) >= change.dataBytes,
+      ),
+    ],
+    minFormat: null,
   },
   {
     name: 'maxmemory-policy',
@@ -187,30 +243,54 @@ const SETTINGS: readonly Setting[] = [
     summary:
       'Which keys are evicted at the limit: none, or by last use, frequency, TTL or at random, among all keys or those with a TTL',
     parse: oneOf(EVICTION_POLICIES),
+    costs: [
+      cost(
+        'durability',
+        'allows more eviction',
+        'a full cluster deletes keys that it has kept so far, such as jobs and locks',
+        evictsMore,
+      ),
+    ],
+    minFormat: null,
   },
   {
     name: 'maxmemory-samples',
     initial: '5',
     summary: 'Number of keys compared to choose one for eviction, or twice as many with several databases',
     parse: whole(1, INT_MAX),
+    costs: [],
+    minFormat: null,
   },
   {
     name: NOTIFY_SETTING,
     initial: '',
     summary: 'Flags for the keyspace events that are published as messages',
     parse: events,
+    costs: [cost('clients', 'loses a flag', 'subscribers no longer get those events', losesEvents)],
+    minFormat: (text) => (namesOverwrites(text) ? FORMAT_OF.redis8 : 0),
   },
   {
     name: READ_LEASE_SETTING,
     initial: '0',
     summary: `Milliseconds, up to ${READ_LEASE_MS_MAX}, for which a leader serves reads without a round trip, relying on clocks; 0: never`,
     parse: leaseMs,
+    costs: [
+      cost(
+        'durability',
+        'is turned on',
+        'a former leader whose clock was paused can return stale values',
+        ({ before }) => before === '0',
+      ),
+    ],
+    minFormat: () => FORMAT_OF.readLease,
   },
   {
     name: REQUEST_LIMIT_SETTING,
     initial: String(REQUEST_LIMIT_DEFAULT),
     summary: 'Steps after which a command or transaction is stopped and rolled back; 0: no limit',
     parse: stepsOrZero,
+    costs: [LOWER_STEP_LIMIT],
+    minFormat: () => FORMAT_OF.stepLimit,
   },
   {
     name: COMPUTE_LIMIT_SETTING,
@@ -218,36 +298,56 @@ const SETTINGS: readonly Setting[] = [
     summary:
       'Steps outside of commands after which a script or function is stopped and rolled back; 0: no limit',
     parse: stepsOrZero,
+    costs: [LOWER_STEP_LIMIT],
+    minFormat: () => FORMAT_OF.computeLimit,
   },
   {
     name: STEP_LIMIT_SETTING,
     initial: String(STEP_LIMIT_DEFAULT),
     summary: 'Steps after which a script or function is stopped and rolled back',
     parse: whole(SETTABLE_STEPS.min, SETTABLE_STEPS.max),
+    costs: [LOWER_STEP_LIMIT],
+    minFormat: (text) =>
+      Number(text) > FORMAT_8_STEP_LIMIT_MAX ? FORMAT_OF.stepLimit : FORMAT_OF.scriptStepLimit,
   },
   {
     name: 'slowlog-log-slower-than',
     initial: '10000',
     summary: 'Shortest command that SLOWLOG records, in microseconds; 0 records all, -1 none',
     parse: whole(-1, INT64_MAX),
+    costs: [],
+    minFormat: null,
   },
   {
     name: 'slowlog-max-len',
     initial: '128',
     summary: 'Maximum number of entries in SLOWLOG',
     parse: whole(0, INT64_MAX),
+    costs: [],
+    minFormat: null,
   },
   {
     name: TIMEOUT_SETTING,
     initial: '0',
     summary: 'Seconds after which an idle connection is closed, unless it is blocked or subscribed; 0: never',
     parse: whole(0, INT_MAX),
+    costs: [
+      cost(
+        'clients',
+        'is set or lowered',
+        'idle connections, such as those of a pool, are closed',
+        isLowered,
+      ),
+    ],
+    minFormat: (text) => (text === '0' ? 0 : FORMAT_OF.redis8),
   },
   {
     name: 'tracking-table-max-keys',
     initial: '1000000',
     summary: 'Maximum number of keys that a node tracks for client-side caching; 0: no limit',
     parse: whole(0, INT64_MAX),
+    costs: [],
+    minFormat: null,
   },
 ];
 

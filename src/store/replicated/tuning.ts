@@ -56,7 +56,7 @@ const INERT: readonly (readonly [Setting['parse'], string])[] = [
 ];
 
 /** Settings without an effect, by name. Part of log format 6: adding one requires a new format. */
-export const inertSettings: ReadonlyMap<string, Omit<Setting, 'summary'>> = new Map(
+export const inertSettings: ReadonlyMap<string, Pick<Setting, 'name' | 'initial' | 'parse'>> = new Map(
   INERT.flatMap(([parse, pairs]) =>
     wordsOf(pairs).map((pair) => {
       const [name = '', initial = ''] = pair.split('=');
