@@ -92,6 +92,7 @@ describe('a packed undo log', () => {
     scriptClock.last = last;
     expect([store.digest(), store.bytes]).toEqual(before);
     if (snapshot === null) return;
+    expect(store.databases.all.map(({ heldBytes }) => heldBytes).filter(Boolean)).toEqual([]);
     const blocks: Uint8Array[] = [];
     for (let block; (block = snapshot.next(2 ** 20)) !== null; ) blocks.push(block);
     expect(restored(blocks).digest()).toBe(before[0]);

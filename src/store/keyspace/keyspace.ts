@@ -72,10 +72,6 @@ export interface View extends Lender {
   beforeAdopt(key: string, hash: number): void;
   /** Called before a flush replaces the key table. The old table will never change again. */
   beforeClear(): void;
-  /**
-   * Called after a rollback has restored a key's old version, although the view may hold a copy of that key.
-   */
-  afterUndo(): void;
 }
 
 export class Keyspace {
@@ -655,7 +651,6 @@ export class Keyspace {
     this.#size = saved.size;
     this.#dataSize.copyFrom(this.#dataSizeBefore);
     this.#changing = [];
-    for (const view of this.#views) view.afterUndo();
   }
 
   /** Returns the undo log's form of an old value. If a view has it too, it is not held twice. */

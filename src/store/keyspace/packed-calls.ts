@@ -111,8 +111,11 @@ export class PackedCalls {
       if (kind === KIND.known) return known[payload];
       let value: unknown;
       if (kind === KIND.text) value = reader.characters(payload, WHAT);
-      else if (kind === KIND.borrowed) value = (read() as Lender).textOf(read() as string);
-      else value = this.#objects[objects++];
+      else if (kind === KIND.borrowed) {
+        const text = (read() as Lender).textOf(read() as string);
+        meter.report(text?.length ?? 0);
+        value = text;
+      } else value = this.#objects[objects++];
       known.push(value);
       return value;
     };

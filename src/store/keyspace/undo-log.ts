@@ -103,6 +103,11 @@ export class UndoLog {
     meter.chargeUndo(ITEM_BYTES + bytes);
   }
 
+  /** Like `add`, but not charged to the meter, so it is safe to call on only some nodes. */
+  addLocal(step: UndoStep): void {
+    this.#steps.push(step);
+  }
+
   /**
    * Returns the string to use for a key in an item. Consecutive items share it, and pay for it once. Each
    * call of a script has its own copy.

@@ -4,7 +4,7 @@
  * Databases and buckets are read in order. Before a key changes in a bucket that has not been read yet, its
  * old state (an *image*) is saved in a second table. Reading a bucket returns these images, and skips keys
  * with a newer version. So memory is needed only for existing keys that change before the reader reaches
- * them, and no write has to wait.
+ * them, and no write has to wait. A rollback drops the images that its request has caused.
  */
 import { type Entry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
@@ -14,6 +14,8 @@ import { isPacked, type KeyTable } from './key-table.ts';
 import type { Keyspace, View } from './keyspace.ts';
 import { forkOf, isString } from '../types/value.ts';
 import type { Databases } from './databases.ts';
+import { callOf, type DeferredCall } from './packed-calls.ts';
+import type { UndoLog, UndoStep } from './undo-log.ts';
 
 /** The state of a key when the view was created. */
 export interface Image extends KeyAttributes, Pick<Entry, 'value' | 'expiring'> {
@@ -45,9 +47,9 @@ export class KeyspaceView {
   /** The remaining keys of the current bucket, in reverse order. */
   #keys: FrozenKey[] = [];
 
-  constructor({ all }: Databases) {
+  constructor({ all, undo }: Databases) {
     this.#views = all
-      .flatMap((keyspace) => (keyspace.size > 0 ? [new DatabaseView(keyspace)] : []))
+      .flatMap((keyspace) => (keyspace.size > 0 ? [new DatabaseView(keyspace, undo)] : []))
       .reverse();
   }
 
@@ -107,6 +109,7 @@ class DatabaseView implements View {
   readonly #database: number;
   readonly #writeNumber: number;
   readonly #keyspace: Keyspace;
+  readonly #undo: UndoLog;
   readonly #table: KeyTable;
   #old: KeyTable | null = null;
   /**
@@ -119,7 +122,8 @@ class DatabaseView implements View {
   /** Whether a key that has an image may have a version from before the view. */
   #hasStaleVersions = false;
 
-  constructor(keyspace: Keyspace) {
+  constructor(keyspace: Keyspace, undo: UndoLog) {
+    this.#undo = undo;
     this.#keyspace = keyspace;
     this.#database = keyspace.database;
     this.#writeNumber = keyspace.writeNumber;
@@ -176,6 +180,16 @@ class DatabaseView implements View {
     if (image instanceof TimedEntry) Object.assign(image, timesOf(entry));
     this.heldBytes += bytesHeld(image);
     this.images++;
+    if (this.#undo.isOpen) this.#undo.addLocal(new AddedImage(this, entry.key));
+  }
+
+  dropImage(key: string): void {
+    const hash = fnv1a(key);
+    const image = this.#old?.get(key, hash);
+    if (image === undefined) return;
+    this.heldBytes -= bytesHeld(image);
+    this.images--;
+    this.#old?.delete(image, hash);
   }
 
   beforeAdd(key: string, hash: number): void {
@@ -189,7 +203,10 @@ class DatabaseView implements View {
   }
 
   beforeClear(): void {
-    if (!this.#isCleared) this.heldBytes += this.#keyspace.bytes;
+    if (this.#isCleared) return;
+    const { bytes } = this.#keyspace;
+    this.heldBytes += bytes;
+    if (this.#undo.isOpen) this.#undo.addLocal({ undo: () => void (this.heldBytes -= bytes) });
   }
 
   /** Returns the key's image if it is a string, or the elements of a packed collection. */
@@ -199,20 +216,38 @@ class DatabaseView implements View {
     return isString(value) ? undefined : value.pack?.()?.elements.toString();
   }
 
-  afterUndo(): void {
-    this.#hasStaleVersions = true;
-  }
-
   #isUnchanged(entry: Entry): boolean {
     if (entry.version > this.#writeNumber) return false;
     if (this.#adopted.size > 0 && this.#adopted.get(bucketOf(fnv1a(entry.key)))?.has(entry.key) === true)
       return false;
-    // An unchanged version proves that a string or a cell is unchanged, unless a rollback has restored the
-    // version or a write had an older number. Other values can be changed in place without a new version, so
-    // check whether an old value was saved.
+    // An unchanged version proves that a string or a cell is unchanged, unless a write had an older number.
+    // Other values can be changed in place without a new version, so check whether an old value was saved.
     if (this.#old === null || (!this.#hasStaleVersions && isUnshared(entry))) return true;
     return this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }
+}
+
+/** Without this step, a packed key would take its memory twice after a rollback. */
+class AddedImage implements UndoStep {
+  readonly #view: DatabaseView;
+  readonly #key: string;
+
+  constructor(view: DatabaseView, key: string) {
+    this.#view = view;
+    this.#key = key;
+  }
+
+  undo(): void {
+    dropImage(this.#view, this.#key);
+  }
+
+  toCall(): DeferredCall {
+    return callOf(dropImage, this.#view, this.#key);
+  }
+}
+
+function dropImage(view: DatabaseView, key: string): void {
+  view.dropImage(key);
 }
 
 /** Whether the value is a plain string or in a cell, and therefore never shares memory with a fork. */

@@ -131,6 +131,15 @@ export const UNIT_TESTED: readonly TestedMutation[] = [
     title: 'does not pay',
   },
   {
+    name: 'rollback-keeps-images',
+    fault: 'a snapshot keeps its copies of the keys that a rollback has restored',
+    file: 'store/keyspace/view.ts',
+    find: 'this.#undo.addLocal(new AddedImage(this, entry.key));',
+    replace: ';',
+    test: 'src/store/deletions.test.ts',
+    title: 'rolls back exactly',
+  },
+  {
     name: 'packed-steps-in-order',
     fault: 'a rollback runs the packed steps oldest first',
     file: 'store/keyspace/undo-log.ts',
