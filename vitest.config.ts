@@ -22,7 +22,7 @@ const PROCESSES = {
 const ISOLATED = [
   'src/{client,memory,transfer,transport}/**/*.test.ts',
   'src/cli/{check,cluster,command-tree,compiler-flags,program,recover,status}.test.ts',
-  'src/cli/apply/replicated.test.ts',
+  'src/cli/apply/{change-plan,replicated}.test.ts',
   'src/cli/{shell,target,transfer}/*.test.ts',
   'src/embedded/{capacity,edges,replay,store,v8-limits}.test.ts',
   'src/server/{log,server}.test.ts',

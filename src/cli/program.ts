@@ -194,6 +194,7 @@ Warns when:
                 25 % more than another
   files         the open file limit is too low for --max-clients
   settings      a setting is unsafe, such as --insecure or --fsync never
+  users         an enabled user needs no password
   backups       the bucket keeps old versions forever, or the backups to keep do
                 not fit on the data's disk
   network       a member does not respond to another, or a round trip exceeds a

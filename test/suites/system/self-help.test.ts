@@ -118,3 +118,19 @@ test('doctor checks a machine without a running node, and leaves no files behind
   });
   expect((await tryKvorum('doctor', '--dta-dir')).code).toBe(3);
 });
+
+test('doctor reports an enabled user without a password', async () => {
+  const password = ['--password', 'a-long-enough-password'];
+  const [node] = (await startCluster(1, password)).nodes;
+  const target = ['--url', urlOf(node!), ...password];
+  const findingAfter = async (rules: string) => {
+    await tryKvorum('repl', ...target, 'ACL', 'SETUSER', 'ann', ...rules.split(' '));
+    const { findings } = JSON.parse((await tryKvorum('doctor', '--json', ...target)).output);
+    return findings.find(({ topic }: Finding) => topic === 'users');
+  };
+  expect(await findingAfter('on nopass ~* +@all')).toMatchObject({
+    level: 'warning',
+    message: 'anyone can log in without a password as ann',
+  });
+  expect(await findingAfter('off')).toMatchObject({ level: 'ok' });
+});
