@@ -347,7 +347,7 @@ class Server {
     meter.onStepLimit = driver.activity.stopped;
     meter.onWatchLimit = driver.activity.hitWatchLimit;
     driver.activity.limits = this.#limits;
-    this.#users.attach(driver);
+    this.#users.attach(driver, notes);
     this.#fileMonitor?.attach(driver);
     this.#retainChanges(api.attach(driver, store, wal.identity.clusterId), notes, beginning === null);
     const forwarder = (this.#forwarder = this.#newForwarder(driver, transport));

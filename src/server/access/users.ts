@@ -101,6 +101,7 @@ export class Users {
   readonly #passwordHash: string | null;
   readonly #users = new Map<string, User>();
   #engine: UsersEngine | null = null;
+  #notes = { isOpen: true };
   #watcher: UsersWatcher | null = null;
   #deletedAt = 0;
   #changes = 0;
@@ -114,9 +115,10 @@ export class Users {
     this.#users.set(DEFAULT_USER, this.default);
   }
 
-  /** Follows the users of this node's store from now on. */
-  attach(engine: UsersEngine): void {
+  /** Follows the users of this node's store from now on. `notes` outlast a restart. */
+  attach(engine: UsersEngine, notes: { isOpen: boolean } = this.#notes): void {
     this.#engine = engine;
+    this.#notes = notes;
     this.#deletedAt = engine.store.appliedIndex;
     this.#loadAll();
     engine.events.watch({
@@ -126,6 +128,7 @@ export class Users {
         else this.#load(name);
       },
       restored: () => this.#replaceAll(),
+      caughtUp: () => this.#noteOpen(),
     });
   }
 
@@ -138,6 +141,18 @@ export class Users {
   get open(): boolean {
     const { enabled, nopass } = this.default.rules;
     return enabled && nopass;
+  }
+
+  /**
+   * Whether {@link open} may be true only because this node has yet to apply the entry that changes
+   * `default`.
+   */
+  get isOpenInDoubt(): boolean {
+    return this.#engine?.caughtUp === false && this.open && !this.#notes.isOpen;
+  }
+
+  #noteOpen(): void {
+    if (this.#engine?.caughtUp === true) this.#notes.isOpen = this.open;
   }
 
   /** Whether the log overrides the password of `default` that this node was started with. */
@@ -298,6 +313,7 @@ export class Users {
     if (known === undefined) this.#users.set(name, new User(name, rules, permissions));
     else {
       known.change(rules, permissions);
+      this.#noteOpen();
       this.#watcher?.changed(known);
     }
   }

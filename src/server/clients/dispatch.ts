@@ -117,10 +117,11 @@ export function staysPostponed(connection: DispatchContext, args: readonly strin
  * raised its cluster version.
  */
 function awaitsStart(connection: DispatchContext, command: Command, args: readonly string[]): boolean {
-  const { starting, engine } = connection.port;
+  const { starting, engine, users } = connection.port;
   if (!starting) return false;
   // The log may specify more databases than the current setting does.
-  if (command.name === 'select') return !engine.caughtUp && Number(args[1]) >= engine.databases;
+  if (command.name === 'select' && !users.isOpenInDoubt)
+    return !engine.caughtUp && Number(args[1]) >= engine.databases;
   if (engine.isStuck === true) return false;
   return (
     needsCatchUp(connection, command, args) ||
@@ -134,7 +135,9 @@ function awaitsStart(connection: DispatchContext, command: Command, args: readon
  */
 function needsCatchUp(connection: DispatchContext, command: Command, args: readonly string[]): boolean {
   const { port } = connection;
-  if (port.engine.caughtUp || worksEarly(command)) return false;
+  if (port.engine.caughtUp) return false;
+  if (port.users.isOpenInDoubt) return command.name !== 'quit';
+  if (worksEarly(command)) return false;
   return command.kind !== 'data' || port.engine.onlyVoter || isServed(connection, command, args);
 }
 

@@ -77,12 +77,12 @@ export class Identity implements ClientIdentity, Requester {
     const { users, engine } = this.#connection.port;
     const doubt = {};
     this.#pendingCheck = users.open ? doubt : null;
-    this.authenticated = users.open;
+    this.authenticated = users.open && !users.isOpenInDoubt;
     if (!users.open) return;
     engine.whenFresh(() => {
       if (this.#pendingCheck !== doubt) return;
       this.#pendingCheck = null;
-      if (!users.open) this.authenticated = false;
+      this.authenticated = users.open;
     });
   }
 
