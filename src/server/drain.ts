@@ -11,6 +11,8 @@ export interface Backlog {
   isEmpty(): boolean;
   /** Changes whenever a part is read. */
   progress(): number;
+  /** The time between two checks. */
+  readonly checkMs?: number;
 }
 
 /** The caller must admit nothing new to the backlog. `deadline`: a time of the monotonic clock. */
@@ -22,7 +24,7 @@ export async function drain(
   let [progress, progressAt] = [backlog.progress(), clock.monotonic()];
   const end = Math.max(deadline, progressAt + DRAIN_MS_MIN);
   while (!backlog.isEmpty() && clock.monotonic() < Math.min(end, progressAt + DRAIN_STALL_MS)) {
-    await new Promise<void>((resolve) => void clock.after(CHECK_MS, resolve));
+    await new Promise<void>((resolve) => void clock.after(backlog.checkMs ?? CHECK_MS, resolve));
     const current = backlog.progress();
     if (current !== progress) [progress, progressAt] = [current, clock.monotonic()];
   }

@@ -438,7 +438,7 @@ class Server {
       () => clearInterval(this.#idleCollector),
       () => this.#sentinel?.close(),
       () => this.#openResponses.rejectNew(),
-      () => this.#port?.close(deadline),
+      () => this.#port?.close(deadline, this.#openResponses),
       () => this.#stopFollowerWaits?.(),
       () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.transactions.drain(),

@@ -23,6 +23,7 @@ import type { Router } from '../routing/router.ts';
 import { AcceptBursts } from '../sockets/accept-bursts.ts';
 import { keepAlive } from '../sockets/keep-alive.ts';
 import { ByUser } from './by-user.ts';
+import { closeInOrder, type HttpWrites, readingProgress } from './closing.ts';
 import type { ConnectionOwner } from './connection-core.ts';
 import { Connection } from './connection.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
@@ -34,7 +35,8 @@ import { ScriptReceivers } from '../pubsub/script-receivers.ts';
 import { SubscriberCounts } from '../pubsub/subscriber-counts.ts';
 import { type Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
-import { awaitsChanges, awaitsShard, describeIsolation, isKeyOfShard } from './isolation.ts';
+import { awaitsChanges, awaitsShard, describeIsolation } from './isolation.ts';
+import { isKeyOfShard } from './shard-channels.ts';
 import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { Users } from '../access/users.ts';
@@ -266,18 +268,15 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   /**
    * Stops accepting clients and parsing requests. Closes each connection once its pending requests have their
-   * replies. Waits for slow clients while they read, but only until `deadline`.
+   * replies, and the subscribers last. Waits for slow clients while they read, but only until `deadline`.
    */
-  async close(deadline: number = systemClock.monotonic() + DRAIN_STALL_MS): Promise<void> {
+  async close(deadline: number = systemClock.monotonic() + DRAIN_STALL_MS, http?: HttpWrites): Promise<void> {
     this.#closing = true;
     this.#listener.close();
-    this.closeClients();
-    // New messages must not extend the wait.
-    const readers = [...this.connections.values()].filter(({ listens, monitors }) => !listens && !monitors);
-    const backlog = {
-      isEmpty: () => this.connections.size === 0,
-      progress: () => readers.reduce((sum, { progress, readingMs }) => sum + progress - readingMs, 0),
-    };
+    await closeInOrder(this, [...this.connections.values()], { deadline, http });
+    // The output of MONITOR has no end, so it must not extend the wait.
+    const readers = [...this.connections.values()].filter(({ monitors }) => !monitors);
+    const backlog = { isEmpty: () => this.connections.size === 0, progress: () => readingProgress(readers) };
     await drain(backlog, systemClock, deadline);
     for (const connection of this.connections.values()) connection.destroy();
     clearInterval(this.#sampler);
@@ -287,9 +286,9 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     if (this.#startTimer !== null) clearTimeout(this.#startTimer);
   }
 
-  /** Closes each connection once its pending requests have their replies. */
+  /** Closes each connection once its pending requests have their replies, and the subscribers last. */
   closeClients(): void {
-    for (const connection of this.connections.values()) connection.quit();
+    void closeInOrder(this, [...this.connections.values()], { deadline: Infinity });
   }
 
   /** Whether closing all connections now could cut the long reply to a write. */

@@ -49,6 +49,7 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   readonly hasMoreRequests: boolean;
   readonly monitors: boolean;
   readonly inputEnded: boolean;
+  readonly ignoresInput: boolean;
   readonly closed: boolean;
   heldUntil: number;
   /** Acts on the final outcome of the request whose turn it is. */

@@ -21,6 +21,7 @@
  * | SELECT | `select.ts` |
  * | BLPOP and other blocking commands | `key-wait.ts` |
  * | when is a subscription confirmed? | `../pubsub/subscriber-counts.ts` |
+ * | in which order do connections close when the node stops? | `closing.ts` |
  * | WAIT | `replica-wait.ts` |
  * | when does a proxy fetch a long reply? | `fetched-replies.ts` |
  * | how do bytes get into the socket? | `../sockets/output.ts` |
@@ -121,6 +122,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   inTransaction = false;
   /** No further request is parsed. */
   closing = false;
+  /** As {@link closing}, but the connection stays open for messages until {@link quit}. */
+  ignoresInput = false;
   /** The client has closed its side of the connection. */
   inputEnded = false;
   closed = false;
@@ -633,7 +636,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   #onData(bytes: Buffer, length: number): void {
     allocating(length);
-    if (this.closing) return;
+    if (this.closing || this.ignoresInput) return;
     this.port.statistics.inputBytes += length;
     this.receivedBytes += length;
     this.port.totals.changed(this);
@@ -742,7 +745,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   /** Whether the next request may be dispatched. A postponed request is the next one. */
   get #mayDispatch(): boolean {
-    if (this.closing) return false;
+    if (this.closing || this.ignoresInput) return false;
     const { postponed, stalled } = this.backPressure;
     return postponed === null ? !stalled : !staysPostponed(this, postponed);
   }

@@ -1,6 +1,6 @@
 /** Tracks the HTTP responses that a node has to complete before it stops. */
-import type { ServerResponse } from 'node:http';
-import type { FastifyInstance } from 'fastify';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { FastifyInstance, FastifyReply } from 'fastify';
 import { REJECTION_HEADER } from '../../transport/identity.ts';
 import { systemClock } from '../clock.ts';
 import { drain } from '../drain.ts';
@@ -12,6 +12,8 @@ const API_PATH = '/v1/';
 const STATUS_PATH = '/v1/status';
 /** Their clients resume at another node. */
 const ENDLESS = /^\/v1\/watch/;
+/** These requests may wait for long, and carry no message. */
+const WAITING = /^\/v1\/(?:locks|cluster|shards|snapshot|console)/;
 
 export class OpenResponses {
   readonly #open = new Set<ServerResponse>();
@@ -28,18 +30,29 @@ export class OpenResponses {
       open.delete(this);
     }
     app.addHook('onRequest', ({ url }, reply, next) => {
-      if (this.#isStopping && url.startsWith(API_PATH) && url !== STATUS_PATH) {
-        reply.header(REJECTION_HEADER, 'closing').header('connection', 'close');
-        return void fail(reply, 503, 'CLUSTERDOWN', 'the node is shutting down; use another node');
-      }
+      if (this.#isStopping && url.startsWith(API_PATH) && url !== STATUS_PATH) return reject(reply);
       if (!reply.raw.closed) open.add(reply.raw.on('close', onClose));
       next();
     });
+    // The body may have arrived after the stop began.
+    app.addHook('preValidation', ({ raw }, reply, next) =>
+      this.#isStopping && mayPublish(raw) ? reject(reply) : next(),
+    );
   }
 
   /** From now on, new requests of clients are not run. */
   rejectNew(): void {
     this.#isStopping = true;
+  }
+
+  /** Whether a write of a client is running. */
+  get hasWrites(): boolean {
+    return [...this.#open].some(isRunningWrite);
+  }
+
+  /** Closes the connections of the running writes, whose outcome is then unknown to their clients. */
+  abortWrites(): void {
+    for (const response of this.#open) if (isRunningWrite(response)) response.destroy();
   }
 
   /** Waits for the responses that are owed now. */
@@ -51,6 +64,19 @@ export class OpenResponses {
     };
     return drain(backlog, systemClock, deadline);
   }
+}
+
+function reject(reply: FastifyReply): void {
+  reply.header(REJECTION_HEADER, 'closing').header('connection', 'close');
+  fail(reply, 503, 'CLUSTERDOWN', 'the node is shutting down; use another node');
+}
+
+function isRunningWrite({ req, headersSent }: ServerResponse): boolean {
+  return !headersSent && req.complete && mayPublish(req);
+}
+
+function mayPublish({ method, url = '' }: IncomingMessage): boolean {
+  return method !== 'GET' && url.startsWith(API_PATH) && !WAITING.test(url);
 }
 
 /**

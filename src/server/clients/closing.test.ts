@@ -1,0 +1,112 @@
+import { once } from 'node:events';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { DRAIN_STALL_MS } from '../drain.ts';
+import { FakeEngine } from '../testing/engine.ts';
+import { connectTo, openPort } from '../testing/port.ts';
+import { applyEntry } from '../testing/requests.ts';
+import type { RawClient } from '../testing/socket.ts';
+import { until } from '../testing/until.ts';
+import type { ClientPort } from './client-port.ts';
+
+const MESSAGE = '3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n';
+
+let engine: FakeEngine;
+let port: ClientPort;
+let subscriber: RawClient;
+let publisher: RawClient;
+
+beforeEach(async () => {
+  engine = new FakeEngine();
+  port = await openPort(engine);
+  [subscriber, publisher] = [await connectTo(port), await connectTo(port)];
+  subscriber.request('HELLO 3', 'SUBSCRIBE c');
+  await subscriber.through('$1\r\nc\r\n:1\r\n');
+});
+
+afterEach(() => void vi.useRealTimers());
+
+/** Resolves when the port has closed a connection that has nothing to wait for. */
+async function begin(close: () => unknown): Promise<void> {
+  const idle = await connectTo(port);
+  await idle.exchange(['PING', '+PONG']);
+  close();
+  await idle.closed();
+}
+
+function settle(): void {
+  engine.holding = false;
+  engine.settle();
+}
+
+test.each(['close', 'closeClients'] as const)(
+  '%s finishes the publishers before the subscribers',
+  async (method) => {
+    engine.holding = true;
+    publisher.request('PUBLISH c m');
+    await engine.whenOpen(1);
+    await begin(() => port[method]());
+    subscriber.request('PUBLISH c late');
+    settle();
+    expect(await publisher.closed()).toBe(':1\r\n');
+    expect(await subscriber.closed()).toBe(`>${MESSAGE}`);
+  },
+);
+
+test('a subscriber that is also blocked gets the last message', async () => {
+  subscriber.request('BLPOP jobs 0');
+  await until(() => engine.blocked.size === 1);
+  engine.holding = true;
+  publisher.request('PUBLISH c m');
+  await engine.whenOpen(1);
+  await begin(() => port.close());
+  settle();
+  expect(await subscriber.closed()).toBe(`>${MESSAGE}`);
+});
+
+test('a node applies what was acknowledged before it closes its subscribers', async () => {
+  engine.holding = true;
+  await begin(() => port.close());
+  await engine.whenOpen(1);
+  applyEntry(engine.store, 1, ['PUBLISH', 'c', 'm']);
+  settle();
+  expect(await subscriber.closed()).toBe(`>${MESSAGE}`);
+});
+
+test('subscribers wait for the writes over HTTP', async () => {
+  const http = { hasWrites: true, abortWrites() {} };
+  await begin(() => port.close(undefined, http));
+  await expect.poll(() => port.connections.size).toBe(1);
+  applyEntry(engine.store, 1, ['PUBLISH', 'c', 'm']);
+  http.hasWrites = false;
+  expect(await subscriber.closed()).toBe(`>${MESSAGE}`);
+});
+
+test('requests that outlast the deadline are not acknowledged', async () => {
+  const http = { hasWrites: true, abortWrites: vi.fn() };
+  engine.holding = true;
+  publisher.request('PUBLISH c m');
+  await engine.whenOpen(1);
+  await begin(() => port.close(0, http));
+  await until(() => http.abortWrites.mock.calls.length === 1);
+  settle();
+  expect(await publisher.closed()).toBe('');
+  await subscriber.closed();
+});
+
+test('a subscriber that does not read holds up a stop only once, although messages keep arriving', async () => {
+  subscriber.socket.pause();
+  const [connection] = port.connections.values();
+  const publish = (text: string) => port.deliver([['c', text, false]]);
+  publish('x'.repeat(16_000_000));
+  await once(subscriber.socket, 'readable');
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  const closed = port.close(Infinity);
+  await until(() => connection!.closing);
+  for (let ms = 0; port.connections.has(connection!.id); ms += 100) {
+    expect(ms).toBeLessThan(2 * DRAIN_STALL_MS);
+    publish('m');
+    await vi.advanceTimersByTimeAsync(100);
+  }
+  await vi.advanceTimersByTimeAsync(100);
+  await closed;
+});
