@@ -456,6 +456,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       this.reply.error(rejection);
       return;
     }
+    if (command.unsubscribes === true && this.listens && this.identity.consistency.mayLackMessages) {
+      this.port.warn(this, 'closed: the client unsubscribes, but this node may lack some of its messages');
+      return this.disconnect();
+    }
     const startedAt = this.port.monotonic();
     activity.begin();
     activity.starts(command, this.identity);

@@ -6,6 +6,7 @@ import { noReply } from '../../store/reply.ts';
 import { Users } from '../access/users.ts';
 import { systemClock } from '../clock.ts';
 import { catalogue } from '../commands/table.ts';
+import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { isWrite, type Request } from '../engine/request.ts';
 import { Forwarder } from '../routing/follower.ts';
 import { runForwarded } from '../routing/leader.ts';
@@ -232,5 +233,30 @@ test('plain requests do not wait for the follower, and a commit notice replaces 
 test('a follower without a leader replies from its own state', async () => {
   await client.exchange(['SUBSCRIBE c', push('subscribe', ':1')]);
   Object.assign(follower, { leader: null, holding: true });
-  await client.exchange(['PING', '+PONG'], ['UNSUBSCRIBE', push('unsubscribe', ':0')], ['RESET', '+RESET']);
+  await client.exchange(['PING', '+PONG'], ['CLIENT GETNAME', '_']);
+});
+
+describe.each(['UNSUBSCRIBE c', 'RESET'])('%s at a follower whose rounds fail', (request) => {
+  beforeEach(async () => {
+    await client.exchange(['SUBSCRIBE c', push('subscribe', ':1')]);
+    await other.exchange(['PUBLISH c m', ':0']);
+    Object.assign(follower, { holding: true, leader: null, beforeRun: () => {} });
+    client.request(request);
+    await follower.whenOpen(1);
+  });
+
+  test('disconnects the client if the node cannot get its messages', async () => {
+    vi.spyOn(port, 'monotonic').mockReturnValue(performance.now() + LEADER_WAIT_MS);
+    follower.rejectPending();
+    expect(await client.closed()).toBe('');
+  });
+
+  test('waits for the next leader, and follows the messages', async () => {
+    follower.rejectPending();
+    Object.assign(follower, { holding: false, leader: OTHER, beforeRun: replicate });
+    await client.expect(
+      push('message', bulk('m')),
+      request === 'RESET' ? '+RESET' : push('unsubscribe', ':0'),
+    );
+  });
 });

@@ -14,6 +14,7 @@
  * The index is also a commit notice, so a node that has the entries applies them directly. Otherwise, and if
  * an older leader sends no index, the node waits for a ReadIndex round. Such a round also covers the writes
  * that were acknowledged to other clients. If it fails, the node continues with the state that it has.
+ * Only a client that unsubscribes would lose messages that way, so it is disconnected instead.
  */
 import { atCallbackEnd } from '../../transport/callback-end.ts';
 import type { LocalCommand } from '../commands/context.ts';
@@ -21,7 +22,9 @@ import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { submitNoop } from '../engine/read-round.ts';
 import type { CommitNotice, ForwardingObserver, ReplyPosition } from '../engine/reply-position.ts';
 import type { Request } from '../engine/request.ts';
+import type { Subscriber } from '../pubsub/subscriptions.ts';
 import type { PipelinedConnection } from './pipeline.ts';
+import { listensToShard } from './shard-channels.ts';
 
 /**
  * What the store must include, from weakest to strongest:
@@ -29,11 +32,22 @@ import type { PipelinedConnection } from './pipeline.ts';
  * - `acknowledged`: also the writes that were acknowledged on any node before the request arrived.
  * - `acknowledgedAfterElection`: the same, even if that means waiting for a leader.
  * - `allMessages`: a proxy has also received the pub/sub messages that other shards have acknowledged.
+ * - `lastMessages`: so has any node, even if that means waiting for a shard that the connection subscribes
+ *   to.
  */
-const LEVELS = ['ownReplies', 'acknowledged', 'acknowledgedAfterElection', 'allMessages'] as const;
+const LEVELS = [
+  'ownReplies',
+  'acknowledged',
+  'acknowledgedAfterElection',
+  'allMessages',
+  'lastMessages',
+] as const;
 export type Level = (typeof LEVELS)[number];
 
-export function levelOf(command: LocalCommand, args: readonly string[]): Level {
+const NO_SHARDS: readonly string[] = [];
+
+export function levelOf(command: LocalCommand, args: readonly string[], client: Subscriber): Level {
+  if (command.unsubscribes === true && client.subscriptionCount > 0) return 'lastMessages';
   if (command.consistency === 'node' || command.isNodeOnly?.(args) === true) return 'ownReplies';
   if (command.awaitsMessages === true) return 'allMessages';
   return command.awaitsLeader === true ? 'acknowledgedAfterElection' : 'acknowledged';
@@ -51,6 +65,10 @@ export class Consistency implements ForwardingObserver<Request> {
   #round: 'none' | 'begun' | 'confirmed' | 'failed' = 'none';
   /** Whether the messages of other shards were awaited after the connection's last input. */
   #hasAwaitedMessages = false;
+  /** The shards whose messages did not arrive in that wait. */
+  #laggingShards: readonly string[] = NO_SHARDS;
+  /** Whether the latest wait has ended without a confirmed round. */
+  #hasGivenUp = false;
   /** The number of requests in RPCs, and whether pushes are held for them. */
   #forwarded = 0;
   #holdsPushes = false;
@@ -92,24 +110,52 @@ export class Consistency implements ForwardingObserver<Request> {
     return this.#round !== 'failed' && engine.caughtUp && engine.leaderAddress() !== null;
   }
 
+  /** Whether the latest call of {@link whenReached} has failed to get the messages of the subscriptions. */
+  get mayLackMessages(): boolean {
+    return this.#hasGivenUp || this.#awaitsLaggingShard;
+  }
+
+  get #awaitsLaggingShard(): boolean {
+    const { shards } = this.#connection.port;
+    if (shards?.isSharded !== true) return false;
+    return this.#laggingShards.some((shard) => listensToShard(this.#connection, shards, shard));
+  }
+
   /** Calls `run` when all earlier requests have their replies, and the store has reached the level. */
   whenReached(level: Level, run: () => void): void {
     const { pipeline, port } = this.#connection;
     pipeline.whenIdle(() => {
-      const awaitsLeader = level === 'acknowledgedAfterElection' || level === 'allMessages';
+      const awaitsLeader = level !== 'ownReplies' && level !== 'acknowledged';
+      const isLast = level === 'lastMessages';
+      this.#hasGivenUp = false;
       // Another shard may have written to this one for the connection, which no index reports.
       const usedOtherShard = pipeline.route === 'shard';
       const isConfirmed = this.#round === 'confirmed' && !usedOtherShard;
       const isReached = (level === 'ownReplies' || isConfirmed) && this.#applyShown();
-      const shards = level === 'allMessages' && port.proxy && port.shards?.isSharded ? port.shards : null;
-      const needsMessages = shards !== null && (usedOtherShard || !this.#hasAwaitedMessages);
+      const needsMessages =
+        port.shards?.isSharded === true &&
+        (isLast || (level === 'allMessages' && port.proxy)) &&
+        (usedOtherShard || !this.#hasAwaitedMessages || (isLast && this.#awaitsLaggingShard));
       if (!needsMessages && (isReached || !(awaitsLeader || this.#roundMaySucceed))) return run();
       pipeline.expectReply(run);
       const retriesUntil = awaitsLeader ? port.monotonic() + LEADER_WAIT_MS : -Infinity;
       if (!needsMessages) return this.#awaitRound(retriesUntil);
       this.#hasAwaitedMessages = true;
-      shards.messageBarrier.wait(() => this.#awaitRound(retriesUntil));
+      this.#awaitShards(isLast ? retriesUntil : -Infinity, () => this.#awaitRound(retriesUntil));
     });
+  }
+
+  #awaitShards(retriesUntil: number, done: () => void): void {
+    this.#connection.port.shards?.messageBarrier.wait((lagging) => {
+      this.#laggingShards = lagging;
+      if (!this.#mayRetry(retriesUntil) || !this.#awaitsLaggingShard) done();
+      else setTimeout(() => this.#awaitShards(retriesUntil, done), LEADER_CHECK_MS).unref();
+    });
+  }
+
+  #mayRetry(until: number): boolean {
+    const { closed, closing, ignoresInput, port } = this.#connection;
+    return !closed && !closing && !ignoresInput && port.monotonic() < until;
   }
 
   #awaitRound(retriesUntil: number): void {
@@ -122,8 +168,8 @@ export class Consistency implements ForwardingObserver<Request> {
       (isConfirmed) => {
         if (this.#round === 'begun') this.#round = isConfirmed ? 'confirmed' : 'failed';
         if (isConfirmed) this.#shown = null;
-        if (isConfirmed || connection.closed || connection.closing || port.monotonic() >= retriesUntil)
-          connection.endPending();
+        this.#hasGivenUp = !isConfirmed;
+        if (isConfirmed || !this.#mayRetry(retriesUntil)) connection.endPending();
         else setTimeout(() => this.#awaitRound(retriesUntil), LEADER_CHECK_MS).unref();
       },
       'lease',

@@ -282,7 +282,7 @@ function local(connection: DispatchContext, command: LocalCommand, args: readonl
   countUnsupported(connection, command.name, args);
   connection.show(command, args);
   if (queued) return queueForNode(connection, command, args);
-  connection.identity.consistency.whenReached(levelOf(command, args), () =>
+  connection.identity.consistency.whenReached(levelOf(command, args, connection), () =>
     connection.runLocal(command, args),
   );
 }

@@ -194,6 +194,6 @@ function execMixed(
     client.reply.array(0);
     client.complete(request, REPLIED);
   };
-  const level = strongestOf(nodeCalls.map(({ command, args }) => levelOf(command, args)));
+  const level = strongestOf(nodeCalls.map(({ command, args }) => levelOf(command, args, connection)));
   connection.identity.consistency.whenReached(level, run);
 }

@@ -76,6 +76,7 @@ const specs = withDefaults(shared, [
   {
     name: 'reset',
     consistency: 'cluster',
+    unsubscribes: true,
     arity: 1,
     summary: 'Returns the connection to its initial state',
     since: '6.2.0',

@@ -252,6 +252,8 @@ export interface LocalCommand extends CommandSpec {
   readonly awaitsLeader?: true;
   /** Like `awaitsLeader`. A proxy also waits for the pub/sub messages that other shards have acknowledged. */
   readonly awaitsMessages?: true;
+  /** Ends subscriptions, so their messages must have arrived. Otherwise the subscriber is disconnected. */
+  readonly unsubscribes?: true;
   /** May run before the node has caught up, because it needs no users or data: see `clients/early.ts`. */
   readonly early?: true;
   /** Not allowed in a transaction: it changes users or which replies are sent, or its reply is deferred. */

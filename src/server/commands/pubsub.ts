@@ -83,6 +83,7 @@ function pair(
     {
       ...shared,
       name: `${prefix}unsubscribe`,
+      unsubscribes: true,
       arity: -1,
       usage: `[<${word}> ...]`,
       summary: `Unsubscribes from ${what}, or from all of them`,

@@ -56,6 +56,15 @@ test('the most advanced of the connected members has no lag', () => {
   expect(lag.lagging()).toEqual(['b', 'c']);
 });
 
+test('a follower that gets heartbeats but no entries is behind its leader', () => {
+  trio.node('a').leader = IDS[1]!;
+  down.add('b').add('c');
+  pass(1000, [5, 5, 5]);
+  expect(lag.behindLeaderMs).toBe(0);
+  pass(2000, [5, 6, 6]);
+  expect(lag.behindLeaderMs).toBe(2000);
+});
+
 test('a node that has just started or resumed learns from the first report how far it lags', () => {
   pass(5000, [7, 7, 7]);
   pass(1000, [10, 10, 10]);

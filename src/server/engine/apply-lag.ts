@@ -78,7 +78,7 @@ export class ApplyLag {
       this.#reportedOverdue.push(...overdue);
     }
     this.#highestConnected = Math.max(...indexes);
-    this.#highest = Math.max(this.#highest, this.#highestConnected);
+    this.#highest = Math.max(this.#highest, this.#highestConnected, this.#leaderApplied);
     const agesMs = [this.#overdueMs, GRACE_ELECTIONS * this.#node.options.electionMs + BEHIND_MS];
     this.overdue = agesMs.map((ms) => [this.#ages.indexAt(now - ms), ms]);
     this.#ages.note(this.#highest, [...indexes, ...this.overdue.map(([index]) => index - 1)], now);
@@ -97,6 +97,19 @@ export class ApplyLag {
     if (isServing || appliedIndex >= this.#highestConnected) return 0;
     const reportedMs = this.#reportedOverdue.map(([index, ms]) => (appliedIndex < index ? ms : 0));
     return Math.max(...reportedMs, this.#ages.ageMs(appliedIndex, now));
+  }
+
+  /**
+   * This node's lag behind its leader, which is not connected if its heartbeats arrive without its entries.
+   */
+  get behindLeaderMs(): number {
+    const { appliedIndex, now } = this.#node;
+    return appliedIndex < this.#leaderApplied ? this.#ages.ageMs(appliedIndex, now) : 0;
+  }
+
+  get #leaderApplied(): number {
+    const { leader } = this.#node;
+    return leader === null ? 0 : (this.#positions.get(leader)?.applied ?? 0);
   }
 
   /** Returns the members that could not serve requests soon after an election. */

@@ -600,7 +600,7 @@ export class Driver implements Engine {
 
   get behindMs(): number {
     if (this.isStuck || this.view.state() === 'removed') return Infinity;
-    return Math.max(this.leadership.leaderlessMs, this.#lag.msOf(this.id));
+    return Math.max(this.leadership.leaderlessMs, this.#lag.msOf(this.id), this.#lag.behindLeaderMs);
   }
 
   get freshness(): Freshness {

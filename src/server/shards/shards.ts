@@ -242,7 +242,7 @@ export class Shards {
     this.isSharded = own.hasOthers;
     if (own.state === null || this.#stopped) return;
     node.memory.sources = Math.max(1, own.state.shards.length);
-    this.#logDroppedEvents();
+    this.#reportDroppedEvents();
     this.remoteShards.update();
     this.#mover.wake();
     this.clients?.slotsChanged();
@@ -258,7 +258,7 @@ export class Shards {
     });
   }
 
-  #logDroppedEvents(): void {
+  #reportDroppedEvents(): void {
     const { withheld } = this.own;
     if (withheld.dropped === 0) return;
     this.node.logger.warn(
@@ -266,6 +266,7 @@ export class Shards {
       'subscribers may miss keyspace events: too many keys expired or were evicted during a migration; move fewer slots at a time',
     );
     withheld.dropped = 0;
+    this.clients?.deliver(null);
   }
 
   /**

@@ -43,6 +43,7 @@ export class Links {
   readonly #outboundBlocked = new Set<string>();
   /** For each node, the senders whose traffic to it is blocked. */
   readonly #blockedSenders = new Map<string | null, Set<string | null>>();
+  readonly #entriesBlocked = new Set<string | null>();
   readonly #entryDelaysMs = new Map<string | null, number>();
 
   /** Starts the proxy for a node's HTTP port. Returns the proxy's URL. */
@@ -83,6 +84,12 @@ export class Links {
     this.#entryDelaysMs.set(id, delayMs);
   }
 
+  /** Holds back the log entries for this node from now on, but nothing else. */
+  holdEntries(id: string): void {
+    this.#entriesBlocked.add(id);
+    this.#updateAllFlows();
+  }
+
   /** Closes the node's connections and rejects new ones. */
   sever(id: string): void {
     this.#disconnected.add(id);
@@ -100,6 +107,7 @@ export class Links {
       this.#inboundBlocked,
       this.#outboundBlocked,
       this.#blockedSenders,
+      this.#entriesBlocked,
     ])
       fault.delete(id);
     this.#updateAllFlows();
@@ -171,12 +179,12 @@ export class Links {
     for (const flow of this.#flows) this.#updateFlow(flow);
   }
 
-  #updateFlow({ from, to, source, sink }: Flow): void {
+  #updateFlow({ from, to, source, sink, carriesEntries }: Flow): void {
     const held =
       (from !== null && this.#outboundBlocked.has(from)) || (to !== null && this.#inboundBlocked.has(to));
     // Responses to anonymous requests are held back whenever those requests are.
     const isCut = this.#blockedSenders.get(to ?? from)?.has(to === null ? null : from) === true;
-    if (held || isCut) source.pause();
+    if (held || isCut || (carriesEntries === true && this.#entriesBlocked.has(to))) source.pause();
     else if (!sink.writableNeedDrain) source.resume();
   }
 }

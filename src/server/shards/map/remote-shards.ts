@@ -232,9 +232,11 @@ export class RemoteShards {
 
   #applyPollResult(remoteShard: RemoteShard, { view, index, messages }: PollResult): void {
     const before = remoteShard.view;
+    // The first poll gets no messages. A shard that is still empty has had none.
+    const hasGap = remoteShard.index === null && view !== null && mayHaveMessages(remoteShard.record, view);
     remoteShard.problem = null;
     remoteShard.index = Math.max(index, remoteShard.index ?? 0);
-    if (messages?.length !== 0) this.#watcher.messages(messages);
+    if (hasGap || messages?.length !== 0) this.#watcher.messages(hasGap ? null : messages);
     this.polled.notify();
     if (view === null) return;
     const newest = before === null || view.term >= before.term ? view : before;
@@ -250,4 +252,8 @@ export class RemoteShards {
     this.#watcher.claimed({ map: view.map });
     this.#watcher.changed();
   }
+}
+
+function mayHaveMessages({ name }: ShardRecord, { map }: ShardView): boolean {
+  return map.some(({ owner }) => owner === name);
 }

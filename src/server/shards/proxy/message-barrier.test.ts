@@ -26,6 +26,7 @@ test('callers share one RPC, and wait until the last message of the shard has ar
   expect(done).not.toHaveBeenCalled();
   await poll(5);
   expect(done).toHaveBeenCalledTimes(2);
+  expect(done).toHaveBeenCalledWith([]);
   expect(ask).toHaveBeenCalledTimes(1);
 });
 
@@ -34,12 +35,12 @@ test('the wait ends if the message does not arrive in time', async () => {
   await pass(BARRIER_MS_MAX - 1);
   expect(done).not.toHaveBeenCalled();
   await pass(1);
-  expect(done).toHaveBeenCalledTimes(2);
+  expect(done.mock.calls).toEqual([[['other']], [['other']]]);
 });
 
 test('a shard that is down or rejects the RPC causes no wait', async () => {
   const down = await waiting(() => Promise.resolve({ result: 5 }), 'no response');
-  expect(down.done).toHaveBeenCalledTimes(2);
+  expect(down.done.mock.calls).toEqual([[['other']], [['other']]]);
   const old = await waiting(() => Promise.reject(new ShardError('ERR not supported')));
-  expect(old.done).toHaveBeenCalledTimes(2);
+  expect(old.done.mock.calls).toEqual([[[]], [[]]]);
 });

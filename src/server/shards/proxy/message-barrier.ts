@@ -1,44 +1,59 @@
 /**
  * Waits until this node has received the pub/sub messages that the other shards have acknowledged, so that a
- * new subscriber does not get them. Subscribing must work while a shard is down, so the wait is limited.
+ * new subscriber does not get them, and one that leaves does. Subscribing must work while a shard is down, so
+ * the wait is limited.
  */
 import type { RemoteShard, RemoteShards } from '../map/remote-shards.ts';
-import { orNull, type ShardNode } from '../node.ts';
+import { hasCode, ShardError, type ShardNode } from '../node.ts';
 
 export const BARRIER_MS_MAX = 1000;
 
 type Node = Pick<ShardNode, 'clock' | 'onFatal'>;
+/** `lagging`: the shards whose messages may not all have arrived. */
+type Done = (lagging: readonly string[]) => void;
 
 export class MessageBarrier {
   readonly #node: Node;
   readonly #remoteShards: RemoteShards;
   /** The callers of this turn of the event loop, who share the RPCs. */
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting: Done[] = [];
 
   constructor(node: Node, remoteShards: RemoteShards) {
     this.#node = node;
     this.#remoteShards = remoteShards;
   }
 
-  wait(done: () => void): void {
+  wait(done: Done): void {
     const { clock, onFatal } = this.#node;
     if (this.#waiting.push(done) === 1) clock.soon(() => void this.#serve().catch(onFatal));
   }
 
   async #serve(): Promise<void> {
     const callers = this.#waiting.splice(0);
-    await Promise.all(this.#remoteShards.all.filter(isAvailable).map((shard) => this.#catchUp(shard)));
-    for (const done of callers) done();
+    const { all } = this.#remoteShards;
+    const reached = await Promise.all(all.map(async (shard) => isAvailable(shard) && this.#catchUp(shard)));
+    const lagging = all.filter((_, at) => reached[at] !== true).map(({ record }) => record.name);
+    for (const done of callers) done(lagging);
   }
 
-  async #catchUp(shard: RemoteShard): Promise<void> {
+  async #catchUp(shard: RemoteShard): Promise<boolean> {
     const { clock } = this.#node;
     const until = clock.monotonic() + BARRIER_MS_MAX;
-    const response = await orNull(
-      this.#remoteShards.ask(shard.record.name, { type: 'lastMessage' }, { ms: BARRIER_MS_MAX }),
-    );
-    while ((shard.index ?? 0) < (response?.result ?? 0) && clock.monotonic() < until)
+    const index = await this.#lastMessageIndex(shard);
+    if (index === null) return false;
+    while ((shard.index ?? 0) < index && clock.monotonic() < until)
       await this.#remoteShards.polled.next(Math.ceil(until - clock.monotonic()));
+    return (shard.index ?? 0) >= index;
+  }
+
+  /** Resolves to null if the shard does not respond, and to 0 if its release lacks the RPC. */
+  async #lastMessageIndex({ record: { name } }: RemoteShard): Promise<number | null> {
+    try {
+      return (await this.#remoteShards.ask(name, { type: 'lastMessage' }, { ms: BARRIER_MS_MAX })).result;
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+      return hasCode(error, 'ERR') ? 0 : null;
+    }
   }
 }
 
