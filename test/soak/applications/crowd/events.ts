@@ -6,7 +6,7 @@ import type { Cluster, NodeProcess } from '../../../support/nodes/cluster.ts';
 import { change, transferTo, voters } from '../../../support/nodes/members.ts';
 
 /** Long enough for a node to notice, and too short for an election. */
-const STALL_MS = 600;
+export const STALL_MS = 600;
 
 export interface Target {
   readonly machines: Processes;
@@ -16,6 +16,8 @@ export interface Target {
 
 export interface CrowdEvent {
   readonly isPlanned: boolean;
+  /** Whether the node's subscribers must get all messages that it acknowledges until `begin` has finished. */
+  readonly deliversOwnMessages?: true;
   /** An unplanned fault must take effect synchronously, because the time of this call divides the jobs. */
   readonly begin: (target: Target) => Promise<unknown>;
   /** How long after `begin` writes are checked. They must resume without the help of `end`. */
@@ -77,7 +79,7 @@ export const EVENTS: Readonly<Record<string, CrowdEvent>> = {
     },
     holdMs: 2000,
   },
-  restart: { isPlanned: true, begin: stop, holdMs: 0, end: start },
+  restart: { isPlanned: true, deliversOwnMessages: true, begin: stop, holdMs: 0, end: start },
   transfer: { isPlanned: true, begin: transfer, holdMs: 2000 },
   removal: {
     isPlanned: true,

@@ -4,11 +4,12 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Processes } from '../../../support/faults/processes.ts';
-import { type Args, ReplyError, RespClient, type WireReply } from '../../../support/resp-client.ts';
+import { ReplyError } from '../../../support/resp-client.ts';
 import { until } from '../../../support/wait.ts';
 import { UNSERVED_MS_MAX } from '../checker.ts';
 import { REPLY_TIMEOUT_MS } from '../routes.ts';
 import { emptyHistory, type QueueHistory } from './accounting.ts';
+import { RoamingClient } from './roaming-client.ts';
 
 const JOBS_PER_SECOND = 100;
 const RETRY_MS_MAX = 1000;
@@ -118,39 +119,5 @@ export class JobQueue {
     }
     client.close();
     this.#workers.delete(client);
-  }
-}
-
-class RoamingClient {
-  node = '';
-  readonly #machines: Processes;
-  #turn: number;
-  #connection: RespClient | null = null;
-
-  constructor(machines: Processes, turn: number) {
-    this.#machines = machines;
-    this.#turn = turn;
-  }
-
-  /** Tries the next node unless there is a connection. Resolves to whether there is one now. */
-  async connect(): Promise<boolean> {
-    if (this.#connection?.closed === false) return true;
-    const { all } = this.#machines;
-    const node = all[this.#turn++ % all.length]!;
-    this.node = node.id;
-    this.#connection = await RespClient.connect(node, REPLY_TIMEOUT_MS).catch(() => null);
-    return this.#connection !== null;
-  }
-
-  /** Returns a timeout or a lost connection as an error reply too. */
-  async call(args: Args, timeoutMs: number): Promise<WireReply> {
-    const asReplies = ({ message }: Error) => [new ReplyError(message)];
-    const [reply = null] = await this.#connection!.send([args], timeoutMs).catch(asReplies);
-    if (reply instanceof ReplyError) this.close();
-    return reply;
-  }
-
-  close(): void {
-    this.#connection?.close();
   }
 }

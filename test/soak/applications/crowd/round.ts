@@ -9,8 +9,10 @@ import { waitFor } from '../../../support/wait.ts';
 import { UNSERVED_MS_MAX } from '../checker.ts';
 import { requestOnce } from '../single-request.ts';
 import { account, longestPause, type QueueHistory } from './accounting.ts';
+import { Channel } from './channel.ts';
 import type { CrowdEvent, Target } from './events.ts';
 import { JobQueue } from './job-queue.ts';
+import { accountMessages, type Stop } from './message-accounting.ts';
 import { BATCH, SlowReader } from './slow-reader.ts';
 import { Storm } from './storm.ts';
 
@@ -31,6 +33,9 @@ export interface RoundResult {
   /** The longest time in which a shard acknowledged no push. */
   readonly pauseMs: number;
   readonly connections: number;
+  readonly messages: number;
+  /** The most messages that one subscriber has missed while it reconnected. */
+  readonly missed: number;
   readonly violations: readonly string[];
 }
 
@@ -40,8 +45,10 @@ export class Round {
   readonly #tag: string;
   readonly #queues: JobQueue[];
   readonly #readers: SlowReader[];
+  readonly #channel: Channel;
   readonly #violations: string[] = [];
   #beganAt = 0;
+  #stop: Stop | null = null;
 
   /** `tags`: a hash tag of each shard. */
   constructor(target: Target, event: CrowdEvent, tags: ReadonlyMap<Cluster, string>, round: number) {
@@ -50,6 +57,7 @@ export class Round {
     this.#event = event;
     this.#tag = tags.get(cluster)!;
     this.#queues = Array.from(tags.values(), (tag) => new JobQueue(machines, `${tag}:jobs:${round}`));
+    this.#channel = new Channel(machines, `news:${round}`);
     const nodes = machines.clusters.flatMap((each) =>
       each === cluster ? each.nodes : each.nodes.slice(0, 1),
     );
@@ -64,6 +72,7 @@ export class Round {
     for (const { pops, history } of readers)
       if (pops) await retried(this.#target.cluster, ['COPY', `${this.#tag}:batch`, history.key, 'REPLACE']);
     await Promise.all(queues.map((queue) => queue.start(WORKERS / queues.length)));
+    await this.#channel.start();
     await using storm = new Storm(
       [node, ...machines.all.filter((other) => other !== node)],
       `${this.#tag}:searched`,
@@ -84,12 +93,16 @@ export class Round {
     );
     await this.#expect(
       'after the event',
-      [...queues, ...readers].map((each) => each.finish()),
+      [...queues, ...readers, this.#channel].map((each) => each.finish()),
     );
+    const { messages, missed, violations } = accountMessages(this.#channel.history, this.#stop);
+    this.#violations.push(...violations);
     return {
       ...(await this.#account()),
       pauseMs: Math.round(Math.max(...pauses)),
       connections: storm.status.served,
+      messages,
+      missed,
       violations: this.#violations,
     };
   }
@@ -100,6 +113,7 @@ export class Round {
     storm.order('rush');
     this.#beganAt = performance.now();
     await begin(target);
+    if (this.#event.deliversOwnMessages) this.#stop = { node: target.node.id, endedAt: performance.now() };
     await sleep(holdMs);
     await this.#expect(
       'writes do not resume',

@@ -1,6 +1,7 @@
 /**
- * Checks that one node's failure or maintenance loses no jobs and stops no writes, however many clients there
- * are. Each event (`events.ts`) hits the leader and a follower, in a round of its own (`round.ts`).
+ * Checks that one node's failure or maintenance loses no jobs, hides no loss of messages and stops no writes,
+ * however many clients there are. Each event (`events.ts`) hits the leader and a follower, in a round of its
+ * own (`round.ts`).
  */
 import { keySlot } from '../../../../src/store/slots/slot.ts';
 import { MAIN } from '../../../support/build.ts';
@@ -11,6 +12,7 @@ import { SoakError } from '../../../support/soak.ts';
 import { until } from '../../../support/wait.ts';
 import type { Soak, SoakWorkload } from '../../run.ts';
 import { type CrowdEvent, EVENTS, FINALIZE, UPGRADE } from './events.ts';
+import { missedAtRedis } from './redis.ts';
 import { fillShard, Round } from './round.ts';
 
 const ROLES = ['follower', 'leader'];
@@ -90,7 +92,10 @@ async function run(soak: Soak, steps: Iterable<Step>): Promise<number> {
   const tags = await assignTags(machines);
   for (const [cluster, tag] of tags) await fillShard(cluster, tag);
   const failed: string[] = [];
-  console.log(row('event', 'jobs', 'excused', 'lost', 'pause (ms)', 'connections'));
+  console.log(
+    row('event', 'jobs', 'excused', 'lost', 'pause (ms)', 'connections', 'messages', 'missed', 'at Redis'),
+  );
+  const atRedis = new Map<string, number | null>();
   for (const { name, event, cluster, role, candidates } of steps) {
     for (const node of machines.all) await until(`${node.id} to be ready`, () => isReady(node));
     for (const { nodes } of machines.clusters) await caughtUp(nodes);
@@ -103,11 +108,15 @@ async function run(soak: Soak, steps: Iterable<Step>): Promise<number> {
       return event.begin(target);
     };
     const result = await new Round({ machines, cluster, node }, { ...event, begin }, tags, soak.round).run();
-    console.log(row(title, result.jobs, result.excused, result.lost, result.pauseMs, result.connections));
+    if (!atRedis.has(name)) atRedis.set(name, await missedAtRedis(name));
+    const { jobs, excused, lost, pauseMs, connections, messages, missed } = result;
+    console.log(
+      row(title, jobs, excused, lost, pauseMs, connections, messages, missed, atRedis.get(name) ?? '-'),
+    );
     for (const violation of result.violations) console.log(`  ${violation}`);
     if (result.violations.length > 0) failed.push(title);
     machines.checkNoExit();
-    soak.verified += result.jobs;
+    soak.verified += jobs + messages;
     soak.round += 1;
   }
   if (failed.length > 0) throw new Error(`these events have failed: ${failed.join(', ')}`);
