@@ -1,6 +1,7 @@
 import * as fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { Harness, restored, snapshotOf } from '../testing/harness.ts';
+import { Block } from './block.ts';
 import { StreamEntries, type StreamEntry } from './stream-entries.ts';
 import { idOf, MAX_ID, nextId, previousId, ZERO_ID } from './stream-id.ts';
 import { Stream } from './stream.ts';
@@ -14,7 +15,7 @@ const text = fc
   .tuple(fc.constantFrom('\0', 'v', '\xff'), fc.constantFrom(0, 1, 3, 20, 20, 127, 128, 2046, 4097))
   .map(([character, length]) => character.repeat(length));
 const action = fc.record({
-  kind: fc.constantFrom('push', 'push', 'push', 'push', 'remove', 'fork', 'shrink'),
+  kind: fc.constantFrom('push', 'push', 'push', 'push', 'remove', 'remove', 'fork', 'shrink'),
   fork: fc.nat(),
   milliseconds: fc.oneof(fc.constant(0n), number),
   sequence: number,
@@ -68,6 +69,29 @@ test('packed entries match an array, while forks that share a buffer change inde
     }),
     { numRuns: 200 },
   );
+});
+
+test('removing entries after a fork copies the block only when less than a third is left', () => {
+  const entries = new StreamEntries(idOf(0, 0), FIELDS);
+  const all = Array.from({ length: 30 }, (_, at) => ({
+    id: idOf(at, 0),
+    fields: FIELDS,
+    values: ['v'.repeat(100), String(at)],
+  }));
+  for (const { id, fields, values } of all) entries.push(id, fields, values);
+  entries.shrink();
+  const [fork, model] = [entries.fork(), all.slice()];
+  using copies = vi.spyOn(Block.prototype, 'retire');
+  const sizesAtCopy: number[] = [];
+  while (model.length > 5) {
+    const from = (7 * model.length + 3) % (model.length - 2);
+    copies.mockClear();
+    entries.remove(from, model.splice(from, model.length % 5 === 0 ? 2 : 1).length);
+    if (copies.mock.calls.length > 0) sizesAtCopy.push(model.length);
+    expectToHold(entries, model);
+  }
+  expect(sizesAtCopy).toEqual([8]);
+  expectToHold(fork, all);
 });
 
 test('a stream keeps the size of earlier releases for old log entries, and saves most of it', () => {

@@ -10,8 +10,12 @@
  * first id. `own` is 1 if the entry has other fields than the node. An entry that is long, or whose id does
  * not fit these numbers, stays an object. Replies then share its strings instead of copying them.
  *
- * A fork shares the block and takes over its free space, so appending after a fork copies nothing. The
- * layout is private to this process: snapshots have their own (`stream-codec.ts`).
+ * A fork shares the block and takes over its free space, so appending after a fork copies nothing. Nor
+ * does removing: the entry stays in a shared block as a *hole*, until few entries are left. Otherwise a
+ * request that removes an entry from each node would double the stream's memory. An entry's *place* is its
+ * index if holes are counted too.
+ *
+ * The layout is private to this process: snapshots have their own (`stream-codec.ts`).
  */
 import { writeLatin1 } from '../base/latin1.ts';
 import { Block } from './block.ts';
@@ -35,8 +39,11 @@ const SPARE_BYTES = 64;
 /** Approximate memory of an entry that is an object and of each of its strings, besides their characters. */
 const ENTRY_OVERHEAD_BYTES = 136;
 const STRING_OVERHEAD_BYTES = 28;
+/** Memory of an element of an array. */
+const HOLE_BYTES = 8;
 
 const NO_BYTES = new Block(0);
+const NO_HOLES: readonly number[] = [];
 
 export class StreamEntries {
   /** Id and fields of the first entry that the node ever had. */
@@ -55,6 +62,9 @@ export class StreamEntries {
   #limit = 0;
   /** Whether a fork may read the bytes before `end`. */
   #isShared = false;
+  /** The places of the holes in ascending order, and their size in the block. Forks share this array. */
+  #holes = NO_HOLES;
+  #holeBytes = 0;
   /** The entries that are not packed, by slot. Forks share this array, so changes replace it. */
   #objects: readonly (StreamEntry | null)[] | null = null;
 
@@ -75,7 +85,11 @@ export class StreamEntries {
 
   /** Approximate memory of the entries as they are stored. Depends only on the entries. */
   get packedBytes(): number {
-    return this.#end - this.#start + this.#keptBytes;
+    return this.#usedBytes + this.#keptBytes;
+  }
+
+  get #usedBytes(): number {
+    return this.#end - this.#start - this.#holeBytes;
   }
 
   fork(): StreamEntries {
@@ -87,6 +101,8 @@ export class StreamEntries {
     fork.#start = this.#start;
     fork.#end = this.#end;
     fork.#limit = this.#limit;
+    fork.#holes = this.#holes;
+    fork.#holeBytes = this.#holeBytes;
     fork.#objects = this.#objects;
     fork.#isShared = this.#isShared = true;
     this.#limit = this.#end;
@@ -102,7 +118,8 @@ export class StreamEntries {
     const milliseconds = millisecondsAfter(this.first, id);
     const sequence = sequenceOf(id) + (inclusive ? 1 : 0);
     position = this.#block.offset + this.#start;
-    for (let count = 0; count < this.#size; count++) {
+    for (let count = 0, holes = 0; count < this.#size; count++) {
+      holes = this.#skipHoles(count, holes);
       const length = readVarint(buffer);
       if (length === 0) {
         const own = this.#readObject().id;
@@ -120,7 +137,7 @@ export class StreamEntries {
   /** The id of the entry at an index, which must exist. */
   idAt(index: number): StreamId {
     const buffer = this.#block.bytes;
-    position = this.#block.offset + this.#skip(this.#start, index);
+    position = this.#block.offset + this.#offsetOf(index);
     if (readVarint(buffer) === 0) return this.#readObject().id;
     return idAfter(this.first, Math.floor(readVarint(buffer) / 2), readVarint(buffer));
   }
@@ -128,14 +145,16 @@ export class StreamEntries {
   /** Unpacks the entries from index `from` to before `to`. */
   slice(from = 0, to: number = this.#size): StreamEntry[] {
     const { bytes: buffer, offset } = this.#block;
-    const first = this.#skip(this.#start, from);
+    const place = this.#placeOf(from);
+    const first = this.#skip(this.#start, place);
     const start = offset + first;
-    const end = offset + (to === this.#size ? this.#end : this.#skip(first, to - from));
+    const end = offset + (to === this.#size ? this.#end : this.#skip(first, this.#placeOf(to) - place));
     // One native copy and substrings of it are faster than a copy of each string.
     const text = buffer.latin1Slice(start, end);
     const entries: StreamEntry[] = [];
     position = start;
-    for (let at = 0; at < to - from; at++) {
+    for (let at = from, holes = place - from; at < to; at++) {
+      holes = this.#skipHoles(at, holes);
       if (readVarint(buffer) === 0) {
         entries.push(this.#readObject());
         continue;
@@ -150,7 +169,32 @@ export class StreamEntries {
     return entries;
   }
 
-  /** Returns the offset in the block of the entry that is `count` entries after the one at `offset`. */
+  #placeOf(index: number): number {
+    const holes = this.#holes;
+    let place = index;
+    for (let at = 0; at < holes.length && (holes[at] as number) <= place; at++) place++;
+    return place;
+  }
+
+  #offsetOf(index: number): number {
+    return this.#skip(this.#start, this.#placeOf(index));
+  }
+
+  /**
+   * Advances `position` to the entry at an index. Takes and returns the number of holes before `position`.
+   */
+  #skipHoles(index: number, passed: number): number {
+    const holes = this.#holes;
+    let count = passed;
+    while (count < holes.length && holes[count] === index + count) count++;
+    if (count > passed) this.#skip(position - this.#block.offset, count - passed);
+    return count;
+  }
+
+  /**
+   * Returns the offset in the block of the entry that is `count` places after the one at `offset`, and sets
+   * `position` to it.
+   */
   #skip(offset: number, count: number): number {
     const buffer = this.#block.bytes;
     position = this.#block.offset + offset;
@@ -203,23 +247,37 @@ export class StreamEntries {
 
   /** Removes `count` entries from index `from` on. */
   remove(from: number, count: number): void {
-    position = this.#block.offset + this.#skip(this.#start, from);
+    if (this.#holes.length > 0 || (this.#isShared && from > 0))
+      for (let left = count; left > 0; left--) this.#makeHole(from);
+    else this.#cut(from, count);
+    this.#size -= count;
+    const used = this.#usedBytes;
+    if (this.#block.length > 3 * used + 2 * SPARE_BYTES || HOLE_BYTES * this.#holes.length > used)
+      this.#reallocate(used);
+  }
+
+  #makeHole(index: number): void {
+    const place = this.#placeOf(index);
+    const start = this.#block.offset + this.#skip(this.#start, place);
+    this.#uncountEntry();
+    this.#holeBytes += position - start;
+    this.#holes = this.#holes.toSpliced(place - index, 0, place);
+  }
+
+  /** Removes entries from a block without holes. Only the first ones can be cut from a shared block. */
+  #cut(from: number, count: number): void {
+    const { bytes, offset } = this.#block;
+    const start = this.#skip(this.#start, from);
     for (let left = count; left > 0; left--) this.#uncountEntry();
-    if (from === 0) this.#start = this.#skip(this.#start, count);
+    const end = position - offset;
+    if (from === 0) this.#start = end;
     else {
-      if (this.#isShared) this.#reallocate(this.#end - this.#start);
-      const start = this.#skip(this.#start, from);
-      const end = this.#skip(start, count);
-      const { bytes, offset } = this.#block;
       bytes.copyWithin(offset + start, offset + end, offset + this.#end);
       this.#end -= end - start;
     }
-    this.#size -= count;
-    const used = this.#end - this.#start;
-    if (this.#block.length > 3 * used + 2 * SPARE_BYTES) this.#reallocate(used);
   }
 
-  /** Subtracts the entry at `position` from the sizes, without unpacking it, and drops its object. */
+  /** Subtracts the entry at `position` from the sizes, drops its object, and advances `position`. */
   #uncountEntry(): void {
     const buffer = this.#block.bytes;
     const length = readVarint(buffer);
@@ -245,13 +303,13 @@ export class StreamEntries {
 
   /** Releases the free space, unless there is little. */
   shrink(): void {
-    const used = this.#end - this.#start;
+    const used = this.#usedBytes;
     if (this.#block.length > used + 2 * SPARE_BYTES) this.#reallocate(used);
   }
 
   /** Allocates as much space as the full node before this one has used, which usually avoids growing. */
   reserveLike(previous: StreamEntries): void {
-    this.#reallocate(previous.#end - previous.#start + SPARE_BYTES);
+    this.#reallocate(previous.#usedBytes + SPARE_BYTES);
   }
 
   /** See {@link Block.retire}. */
@@ -261,8 +319,7 @@ export class StreamEntries {
 
   /** Adds space for `bytes` at the end, sets `position` to it, and returns the buffer. */
   #append(bytes: number): Buffer {
-    if (this.#end + bytes > this.#limit)
-      this.#reallocate(2 * (this.#end - this.#start) + bytes + SPARE_BYTES);
+    if (this.#end + bytes > this.#limit) this.#reallocate(2 * this.#usedBytes + bytes + SPARE_BYTES);
     position = this.#block.offset + this.#end;
     this.#end += bytes;
     return this.#block.bytes;
@@ -272,8 +329,19 @@ export class StreamEntries {
     this.retire();
     const block = new Block(capacity);
     const { bytes, offset } = this.#block;
-    const used = this.#end - this.#start;
-    if (used > 0) bytes.copy(block.bytes, block.offset, offset + this.#start, offset + this.#end);
+    let used = 0;
+    let start = this.#start;
+    let place = 0;
+    for (const hole of this.#holes) {
+      const end = this.#skip(start, hole - place);
+      if (end > start) used += bytes.copy(block.bytes, block.offset + used, offset + start, offset + end);
+      start = this.#skip(end, 1);
+      place = hole + 1;
+    }
+    if (this.#end > start)
+      used += bytes.copy(block.bytes, block.offset + used, offset + start, offset + this.#end);
+    this.#holes = NO_HOLES;
+    this.#holeBytes = 0;
     this.#end = used;
     this.#block = block;
     this.#start = 0;
