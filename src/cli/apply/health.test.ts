@@ -20,6 +20,7 @@ test.each([
   [{ n1: 'memory-nearly-full' }, { n1: 'memory-full' }, false, true],
   [{ n1: '' }, { n1: '', n2: 'disk-nearly-full' }, false, false],
   [{ n1: '' }, { n1: 'settings-differ' }, false, false],
+  [{ n1: '' }, { n1: 'of-a-newer-release' }, false, true],
 ])('from %j to %j, with consent to eviction %s, the rollout stops: %s', (before, now, allows, stops) => {
   expect(stoppingAlarms(statusesOf(before), statusesOf(now), allows).length > 0).toBe(stops);
 });

@@ -1,4 +1,5 @@
 /** Decides which alarms stop a rollout, and what a run reports at its end. */
+import { ALARM_KINDS } from '../../server/health/alarms.ts';
 import type { Alarm } from '../../server/status.ts';
 import type { Statuses } from './live-cluster.ts';
 
@@ -7,31 +8,6 @@ export interface OpenAlarm extends Alarm {
   readonly nodes: readonly string[];
 }
 
-const NEVER_STOPPING: ReadonlySet<string> = new Set([
-  // Normal while only some nodes have the change. Each restart has its own check of the majority.
-  'file-differs',
-  'restart-needed',
-  'settings-differ',
-  'shard-settings-differ',
-  'address-outdated',
-  'member-silent',
-  'upgrade-under-way',
-  'upgrade-to-finalize',
-  // The operator has asked for it.
-  'plain-allowed',
-  // About the machine, another shard or the past.
-  'member-behind',
-  'shard-unreachable',
-  'transaction-open',
-  'clock-off',
-  'time-ahead',
-  'cpu-short',
-  'disk-slow',
-  'backups-newer',
-  'backup-overdue',
-  'backup-retention',
-  'live-transfer',
-]);
 const OF_SMALL_MEMORY: ReadonlySet<string> = new Set([
   'member-too-small',
   'memory-nearly-full',
@@ -52,7 +28,8 @@ export function openAlarms(statuses: Statuses): OpenAlarm[] {
 
 /**
  * Returns the alarms that the run may have caused. They are compared by name, because many move with the
- * leader. A node that did not respond before the run may have had any.
+ * leader. A node that did not respond before the run may have had any. An alarm that only a newer
+ * release knows counts too.
  */
 export function stoppingAlarms(before: Statuses, now: Statuses, allowsEviction: boolean): OpenAlarm[] {
   const earlier = new Set(openAlarms(before).map(({ name }) => name));
@@ -61,7 +38,7 @@ export function stoppingAlarms(before: Statuses, now: Statuses, allowsEviction: 
       !earlier.has(name) &&
       !earlier.has(WORSE[name] ?? name) &&
       nodes.some((node) => before.has(node)) &&
-      !NEVER_STOPPING.has(name) &&
+      (ALARM_KINDS.find((kind) => kind.name === name)?.stopsRollout ?? true) &&
       !(allowsEviction && OF_SMALL_MEMORY.has(name)),
   );
 }

@@ -111,6 +111,12 @@ const CLOCK_SKEW_MS = 500;
 const SIZES = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
 interface AlarmKind extends Pick<Alarm, 'name' | 'level'> {
+  /**
+   * Whether `kvorum apply` stops if the alarm appears after it has changed a node. False if the alarm is
+   * normal while only some nodes have a change, if the operator has asked for its cause, or if it is about
+   * the machine, another shard or the past. Each restart has its own check of the majority.
+   */
+  readonly stopsRollout: boolean;
   /** The alarm's description in the reference. Run `npm run docs` after a change. */
   readonly meaning: string;
   /** The page that says more, as a path from the repository's root. */
@@ -135,6 +141,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'removed',
     level: 'error',
+    stopsRollout: true,
     meaning: 'the node is no longer a member',
     message: ({ status }) =>
       status.state === 'removed'
@@ -146,6 +153,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'stuck',
     level: 'error',
+    stopsRollout: true,
     meaning:
       'the node applies no entries, because a request crashes it or was skipped after it had applied it',
     see: 'docs/operations/recovery.md#a-request-crashes-a-node',
@@ -162,6 +170,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'no-leader',
     level: 'error',
+    stopsRollout: true,
     meaning: 'reads and writes are unavailable',
     message: ({ status, leaderlessMs, ...facts }) => {
       if (status.state !== 'member' || leaderlessMs < gracePeriodMs(facts)) return null;
@@ -186,6 +195,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'no-data-yet',
     level: 'error',
+    stopsRollout: true,
     meaning: 'the node has joined, but no leader has reached it',
     message: ({ status, leaderlessMs, ...facts }) =>
       status.state === 'joining' && leaderlessMs >= gracePeriodMs(facts)
@@ -197,6 +207,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-nearly-full',
     level: 'error',
+    stopsRollout: true,
     meaning: 'writes are rejected while this node leads',
     see: 'docs/operations/recovery.md#a-full-disk',
     message: ({ disk: { freeBytes, neededBytes, outage, usage = null }, status }) => {
@@ -213,6 +224,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-stuck',
     level: 'error',
+    stopsRollout: true,
     meaning: 'the disk has completed no write for an election timeout',
     message: ({ diskStuckMs, disk: { outage } }) =>
       diskStuckMs === 0 || outage
@@ -224,6 +236,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'memory-full',
     level: 'error',
+    stopsRollout: true,
     meaning: '97 % of the memory limit for data is used, and no key can be evicted',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
       limitBytes > 0 && usedBytes > limitBytes * MEMORY_FULL && !evicts
@@ -234,6 +247,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'recovering',
     level: 'error',
+    stopsRollout: true,
     meaning: 'the node has lost acknowledged entries, and does not vote',
     see: 'docs/operations/recovery.md#the-recovering-state',
     message: ({ status }) =>
@@ -246,6 +260,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'different-data',
     level: 'error',
+    stopsRollout: true,
     meaning: 'two members hold different data',
     see: 'docs/operations/recovery.md#nodes-that-hold-different-data',
     messageOf: ({ id }, { status }) =>
@@ -259,6 +274,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'shard-restored',
     level: 'error',
+    stopsRollout: true,
     meaning: 'this shard has old data, and serves no keys',
     see: 'docs/operations/backup.md#join-the-shards-again',
     message: ({ isRestoredShard }) =>
@@ -271,6 +287,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'shard-unreachable',
     level: 'error',
+    stopsRollout: false,
     meaning: 'another shard has been silent or without a leader for four election timeouts',
     message: ({ downShards, ...facts }) =>
       downShards
@@ -286,6 +303,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'transaction-open',
     level: 'error',
+    stopsRollout: false,
     meaning: 'a transaction keeps slots locked for 4 s beyond its lock timeout',
     see: 'docs/operations/recovery.md#transactions-that-stay-open',
     message: (facts) =>
@@ -307,6 +325,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'member-too-small',
     level: 'warning',
+    stopsRollout: true,
     meaning: 'a member has too little memory for the data; the message names the `--memory` that it needs',
     see: 'docs/operations/without-apply.md#a-node-with-less-memory',
     messageOf: ({ id }, { status, memoryShortage }) =>
@@ -317,6 +336,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'memory-nearly-full',
     level: 'warning',
+    stopsRollout: true,
     meaning: '80 % of the memory limit for data is used, and no key can be evicted',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
       usedBytes > limitBytes * MEMORY_NEARLY_FULL && usedBytes <= limitBytes * MEMORY_FULL && !evicts
@@ -327,6 +347,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'backup-failing',
     level: 'warning',
+    stopsRollout: true,
     meaning: 'this node cannot use the backup location',
     see: 'docs/operations/backup.md#when-scheduled-backups-fail',
     message: ({ status: { backup } }) =>
@@ -337,6 +358,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'backup-retention',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'backups were removed early, because the data needs their space',
     see: 'docs/operations/backup.md#space-for-backups',
     message: ({ status: { backup } }) => backup?.shortened ?? null,
@@ -346,6 +368,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'backups-newer',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'this node has newer backups than those that were restored',
     see: 'docs/operations/backup.md#if-a-node-has-newer-backups',
     message: ({ status: { backup } }) => backup?.newer ?? null,
@@ -355,6 +378,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'backup-overdue',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'the newest backup or archived write is too old',
     see: 'docs/operations/backup.md#when-scheduled-backups-fail',
     message: ({ status: { backup } }) => backup?.overdue ?? null,
@@ -364,6 +388,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'clock-off',
     level: 'warning',
+    stopsRollout: false,
     meaning: "this node's clock is 0.5 s or more off the majority's",
     message: ({ status: { clockOffsetMs: offset } }) =>
       Math.abs(offset) >= CLOCK_SKEW_MS
@@ -375,6 +400,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'time-ahead',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'the clocks were set back, and log time is 0.5 s or more ahead of them',
     message: ({ timeAheadMs, status: { role } }) =>
       role === 'leader' && timeAheadMs >= CLOCK_SKEW_MS
@@ -387,6 +413,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'cpu-short',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'the node has too little CPU for its data, so its failure would be detected later',
     see: 'docs/operations/troubleshooting.md#too-little-cpu',
     message: ({ expectedStallMs, status: { id } }) =>
@@ -398,6 +425,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'disk-slow',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'syncs take much longer than on the other connected voters',
     message: ({ slowSyncs }) =>
       slowSyncs === null
@@ -408,6 +436,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'certificate-expiring',
     level: 'warning',
+    stopsRollout: true,
     meaning: 'a certificate must be renewed',
     see: 'docs/operations/without-apply.md#renew-certificates',
     message: ({ status: { tls } }) =>
@@ -420,6 +449,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'certificate-not-loaded',
     level: 'warning',
+    stopsRollout: true,
     meaning: 'changed TLS files are unusable, so the previous ones stay in use',
     message: ({ status: { tls } }) => tls?.problem ?? null,
     remedy: 'correct the TLS files before the next start; until then the node uses the last good ones',
@@ -427,6 +457,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'plain-allowed',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'the switch to TLS is not finished',
     see: 'docs/operations/without-apply.md#from-plain-text-to-tls',
     message: ({ status: { tls } }) =>
@@ -438,6 +469,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'file-invalid',
     level: 'warning',
+    stopsRollout: true,
     meaning: 'the node would not start with its edited configuration file',
     see: 'docs/operations/configuration-file.md',
     message: ({ status: { file } }) =>
@@ -447,6 +479,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'restart-needed',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'a setting of the node has changed in that file since the start',
     message: ({ status: { file } }) =>
       file?.changed.length
@@ -457,6 +490,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'file-differs',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'the cluster has other users or replicated settings than that file',
     see: 'docs/operations/configuration-file.md#settings-of-the-cluster-and-users',
     message: ({ status: { file } }) => file?.differences.join('; ') || null,
@@ -466,6 +500,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'settings-differ',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'members differ in a setting that must match',
     see: 'docs/reference/configuration.md#what-must-be-the-same-on-every-node',
     messageOf: ({ id }, { settingsDifference }) => settingsDifference(id),
@@ -474,6 +509,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'shard-settings-differ',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'shards differ in a setting that must match',
     see: 'docs/operations/shards.md#from-one-shard-to-two',
     message: ({ shardDifferences }) => shardDifferences[0] ?? null,
@@ -482,6 +518,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'address-outdated',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'a member is reachable only through `--peers`',
     see: 'docs/operations/without-apply.md#change-a-nodes-address',
     messageOf: ({ id, url, connected }, { agreedUrl }) => {
@@ -496,6 +533,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'member-silent',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'a member has not responded for two election timeouts',
     messageOf: ({ id, silentMs, problem }, facts) =>
       facts.status.role === 'leader' &&
@@ -508,6 +546,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'member-behind',
     level: 'warning',
+    stopsRollout: false,
     meaning:
       'a voter has responded for 10 s, but has acknowledged nothing in that time, or is too far behind to be ready',
     see: 'docs/operations/monitoring.md#nodes-that-fall-behind',
@@ -526,6 +565,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'live-transfer',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'a live import or export needs an operator',
     see: 'docs/reference/metrics.md#live-transfers',
     message: ({ status: { transfer, role } }) =>
@@ -535,6 +575,7 @@ const RULES: readonly Rule[] = [
   {
     name: 'upgrade-under-way',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'members that are older or disconnected block an upgrade',
     see: 'docs/operations/upgrading.md',
     message: ({ status }) => upgradeMessage(status, true),
@@ -543,13 +584,14 @@ const RULES: readonly Rule[] = [
   {
     name: 'upgrade-to-finalize',
     level: 'warning',
+    stopsRollout: false,
     meaning: 'all members are upgraded, but the upgrade is not finalized',
     message: ({ status }) => upgradeMessage(status, false),
     remedy: 'when no node has to return to the previous release any more, run kvorum cluster finalize',
   },
 ];
 
-/** Every possible alarm, for the metrics and the reference. */
+/** Every possible alarm, for the metrics, the reference and `kvorum apply`. */
 export const ALARM_KINDS: readonly AlarmKind[] = RULES;
 
 /** Returns the active alarms, the most severe first. */
