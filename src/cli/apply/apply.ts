@@ -13,10 +13,11 @@
  * one.
  */
 import { CommandError } from '../../common/command-error.ts';
-import { readDuration, readFlag } from '../../server/config/values.ts';
+import { readDuration, readFlag, readPath } from '../../server/config/values.ts';
 import { readTimestamp } from '../backup/timestamp.ts';
 import { valueIn } from '../init/directives.ts';
 import { HAPROXY_FILE } from '../init/layout.ts';
+import { protectSecrets } from '../init/permissions.ts';
 import type { Revision } from '../init/revision.ts';
 import { DEFAULT_FOLDER } from '../options.ts';
 import { finalize } from '../shard/finalize.ts';
@@ -81,6 +82,7 @@ export async function apply(flags: ApplyFlags): Promise<void> {
 }
 
 async function prepare(flags: ApplyFlags, logIn: typeof SshConnection.open): Promise<PlannedRun> {
+  protectSecrets(readFlag('--dir', flags.dir, readPath), flags.dryRun);
   const timeoutMs = readFlag('--timeout', flags.timeout, readDuration);
   const until = flags.until === undefined ? null : readTimestamp(flags.until);
   if (until !== null && flags.restore === undefined) throw new CommandError('--until needs --restore');

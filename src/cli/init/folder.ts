@@ -14,7 +14,7 @@ import { normalizedText } from '../../formats/text.ts';
 
 export const CHECKSUMS_FILE = 'checksums';
 /** These hold no secret, and are copied to programs that run as other users. */
-const PUBLIC_FILE = /\.crt$|\/haproxy\.cfg$/;
+export const PUBLIC_FILE: RegExp = /\.crt$|\/haproxy\.cfg$/;
 
 export class Folder {
   readonly dir: string;

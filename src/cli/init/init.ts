@@ -17,6 +17,7 @@ import { Folder } from './folder.ts';
 import { editNotes, generateAll } from './generate.ts';
 import { GITIGNORE, PLAN_FILE, SETTINGS_FILE } from './layout.ts';
 import { type Action, adviceFor, remainingCommands } from './next-steps.ts';
+import { protectSecrets } from './permissions.ts';
 import { checkedPlan, type Machine, type Plan, readBackupLocation } from './plan.ts';
 import { rebuild } from './rebuild.ts';
 import { openPlan } from './take-over.ts';
@@ -42,6 +43,7 @@ export function init(addresses: readonly string[], flags: InitFlags, setsUp: boo
 
 async function writeFolders(addresses: readonly string[], flags: InitFlags, setsUp: boolean): Promise<void> {
   const folder = new Folder(readFlag('--dir', flags.dir, readPath));
+  protectSecrets(folder.dir);
   const action = actionOf(addresses, flags, !setsUp && folder.find(PLAN_FILE) !== null);
   const before = await earlierPlan(action, folder, addresses, flags);
   const added = action === 'rebuild' ? [] : addresses;
