@@ -81,6 +81,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     ],
     typesOf: [],
     modules: [
+      'transport/certificate.ts',
       'transport/dial.ts',
       'transport/handshake.ts',
       'transport/node-request.ts',

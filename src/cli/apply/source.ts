@@ -1,28 +1,30 @@
 /** Generates the nodes' files, and validates the operator's folder without contacting a machine. */
-import { resolve } from 'node:path';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { Declarations } from '../../server/cluster/declarations.ts';
 import { catalogue } from '../../server/commands/table.ts';
-import { type ConfigFile, readConfigFile } from '../../server/config/file.ts';
+import { type ConfigFile, type FileValue, readConfigFile } from '../../server/config/file.ts';
 import { readConfig, readOne } from '../../server/config/read.ts';
 import { readFlag, readPath } from '../../server/config/values.ts';
 import type { DeclarationsRequest } from '../../server/http/declarations-route.ts';
 import { directivesIn, subjectOf, valueIn } from '../init/directives.ts';
 import { Folder } from '../init/folder.ts';
 import { derivedFiles, editNotes, generateAll, type NodeFiles } from '../init/generate.ts';
-import { hasPassword, SETTINGS_FILE, unknownFiles, USERS_FILE } from '../init/layout.ts';
+import { hasPassword, SETTINGS_FILE, sourceFiles, unknownFiles, USERS_FILE } from '../init/layout.ts';
 import { shellLineIn } from '../target/environment-file.ts';
-import { type Machine, type Plan, readBackupLocation } from '../init/plan.ts';
+import { type Plan, readBackupLocation } from '../init/plan.ts';
 import { type Bases, basesIn, type Hashes, hashesIn } from '../init/revision.ts';
 import { openPlan } from '../init/take-over.ts';
 import { dataDirIn, urlOf } from '../init/templates.ts';
 import { note } from '../visible.ts';
+import { type AddressedNode, addressesIn, checkAddresses } from './addresses.ts';
 import type { ApplyFlags } from './flags.ts';
 
-export interface DesiredNode extends Machine {
+export interface DesiredNode extends AddressedNode {
   readonly url: string;
-  readonly files: NodeFiles;
 }
 
 export interface Source {
@@ -47,6 +49,9 @@ const REJECTED: ReadonlyMap<string, string> = new Map([
 const HIDDEN_FROM_SERVICE =
   /^\/(?:boot|dev|etc|home|root|run|usr|tmp|var\/tmp|opt\/kvorum(?:-releases)?)?(?:\/|$)/;
 
+/** A `#` after a space, or after the closing quote. */
+const TRAILING_COMMENT = /^\s*\w+\s*=(?:\s*(?:"(?:[^"\\]|\\.)*"|'[^']*')\s*|(?!\s*["']).*\s)#/;
+
 /** The settings that must name these files. */
 const FILE_SETTINGS = {
   password: 'password',
@@ -56,45 +61,67 @@ const FILE_SETTINGS = {
   'tls-ca': 'ca.crt',
 };
 
+/** A dry run keeps the generated files in memory. */
 export async function readSource({ dir, overwrite, dryRun }: ApplyFlags): Promise<Source> {
-  const folder = new Folder(readFlag('--dir', dir, readPath), overwrite && !dryRun);
+  const folder = new Folder(readFlag('--dir', dir, readPath), overwrite);
   const plan = openPlan(folder);
   if (plan.nodes.length === 0)
     throw new CommandError('cluster.json lists no node; add one with kvorum init --add');
   generateAll(folder, plan, 'apply');
-  await folder.write();
-  for (const text of [...folder.notes, ...editNotes(folder)]) note(`kvorum: ${text}`);
+  if (!dryRun) await folder.write();
+  for (const text of [...(dryRun ? [] : folder.notes), ...editNotes(folder)]) note(`kvorum: ${text}`);
   if (!overwrite && folder.edited.some((name) => !name.startsWith('operator/')))
     throw new CommandError('the edits of generated files would be lost; --overwrite discards them');
   reportUnknownFiles(folder, plan);
   checkVariables(folder);
+  const { nodes, declared } = await onDisk(folder, plan, (sources) => readNodes(folder, sources, plan));
+  checkAddresses(nodes, plan.port);
+  return { folder, plan, nodes, hashes: hashesIn(folder, plan), bases: basesIn(folder), declared };
+}
 
-  const shared = withSecretUsers(folder, readSettings(folder, SETTINGS_FILE));
+/**
+ * Configuration files are read from a disk. In a dry run, the sources that were taken over from a folder of
+ * release 0.7.0 are only in memory, so `read` gets a temporary copy.
+ */
+async function onDisk<Result>(
+  folder: Folder,
+  plan: Plan,
+  read: (sources: Folder) => Result,
+): Promise<Result> {
+  if (!folder.isPending(SETTINGS_FILE)) return read(folder);
+  const copy = new Folder(mkdtempSync(join(tmpdir(), 'kvorum-dry-run-')));
+  try {
+    for (const name of sourceFiles(plan)) {
+      const text = folder.find(name);
+      if (text !== null && !name.endsWith('.key')) copy.set(name, text);
+    }
+    await copy.write();
+    return read(copy);
+  } finally {
+    rmSync(copy.dir, { recursive: true, force: true });
+  }
+}
+
+function readNodes(folder: Folder, sources: Folder, plan: Plan): Pick<Source, 'nodes' | 'declared'> {
+  const shared = withSecretUsers(sources, readSettings(sources, SETTINGS_FILE));
   const nodes = plan.nodes.map((node): DesiredNode => {
     const own = ['node.key', 'node.crt'].map((name) => [name, folder.get(`${node.name}/${name}`)] as const);
-    const files = { ...derivedFiles(folder, plan, node), ...Object.fromEntries(own) };
-    checkNode(folder, shared, node.name);
+    const files: NodeFiles = { ...derivedFiles(folder, plan, node), ...Object.fromEntries(own) };
+    const addresses = checkNode(sources, shared, node.name, files);
     const backupTo = valueIn(files['kvorum.conf'], 'backup-to');
     if (backupTo !== null && !isUrl(backupTo)) readFlag('backup-to', backupTo, readBackupLocation);
     if (HIDDEN_FROM_SERVICE.test(dataDirIn(files['kvorum.conf'])))
       throw new CommandError(
         `data-dir: the service can't keep data in ${dataDirIn(files['kvorum.conf'])}; use a directory such as /srv/kvorum`,
       );
-    return { ...node, url: urlOf(plan, node.host), files };
+    return { ...node, ...addresses, url: urlOf(plan, node.host), files };
   });
   const password = readOne('password', undefined, {}, shared) ?? '';
   // Throws if a user is invalid.
   void new Declarations(shared, password, catalogue);
   const settings = Array.from(shared.settings, ([name, { value }]) => ({ name, value }));
   const users = Array.from(shared.users, ([name, { rules }]) => ({ name, rules }));
-  return {
-    folder,
-    plan,
-    nodes,
-    hashes: hashesIn(folder, plan),
-    bases: basesIn(folder),
-    declared: { settings, users, password },
-  };
+  return { nodes, declared: { settings, users, password } };
 }
 
 function reportUnknownFiles(folder: Folder, plan: Plan): void {
@@ -129,6 +156,12 @@ function checkVariables(folder: Folder): void {
     throw new CommandError(
       `${folder.pathOf('operator/kvorum.env')}:${line}: systemd can't read this line; write one NAME=value on each line, without export`,
     );
+  const lines = folder.find('operator/kvorum.env')?.split('\n') ?? [];
+  const commented = 1 + lines.findIndex((each) => TRAILING_COMMENT.test(each));
+  if (commented > 0)
+    throw new CommandError(
+      `${folder.pathOf('operator/kvorum.env')}:${commented}: systemd would read the comment as a part of the value; move it to a line of its own, or quote a value that contains " #"`,
+    );
   const [variable] = /(?<=^\s*)KVORUM_\w+/m.exec(folder.find('operator/kvorum.env') ?? '') ?? [];
   if (variable !== undefined)
     throw new CommandError(
@@ -146,7 +179,12 @@ function readSettings(folder: Folder, name: string): ConfigFile {
 }
 
 /** Reads the sources instead of the generated file, so that an error names the line to correct. */
-function checkNode(folder: Folder, shared: ConfigFile, name: string): void {
+function checkNode(
+  folder: Folder,
+  shared: ConfigFile,
+  name: string,
+  files: NodeFiles,
+): ReturnType<typeof addressesIn> {
   const ownFile = `operator/${name}.conf`;
   const own = folder.find(ownFile) === null ? null : readSettings(folder, ownFile);
   const [replicated] = [...(own?.settings.values() ?? []), ...(own?.users.values() ?? [])];
@@ -154,8 +192,13 @@ function checkNode(folder: Folder, shared: ConfigFile, name: string): void {
     throw new CommandError(
       `${replicated.location}: this line applies to the whole cluster; move it to kvorum.conf`,
     );
-  const addresses = readConfigFile(folder.pathOf(`${name}/node.conf`));
-  const values = new Map([...addresses.values, ...shared.values, ...(own?.values ?? [])]);
+  const generated = directivesIn(files['node.conf'])
+    .map(subjectOf)
+    .map((flag) => {
+      const text = valueIn(files['node.conf'], flag) ?? '';
+      return [flag, { from: `${name}/node.conf: ${flag}`, text, isSecretFile: false }] as const;
+    });
+  const values = new Map<string, FileValue>([...generated, ...shared.values, ...(own?.values ?? [])]);
   for (const [flag, file] of Object.entries(FILE_SETTINGS)) {
     const value = values.get(flag);
     if (value?.text !== resolve(folder.dir, 'operator', file))
@@ -165,7 +208,8 @@ function checkNode(folder: Folder, shared: ConfigFile, name: string): void {
     // The path of the operator's folder need not be valid as a setting.
     if (!value.isSecretFile) values.set(flag, { ...value, text: file });
   }
-  const { id, requireBootstrapMarker } = readConfig({}, {}, { ...shared, values });
-  if (id !== 'auto' || !requireBootstrapMarker)
+  const config = readConfig({}, {}, { ...shared, values });
+  if (config.id !== 'auto' || !config.requireBootstrapMarker)
     throw new CommandError(`${shared.path}: keep the lines "id auto" and "require-bootstrap-marker yes"`);
+  return addressesIn(config, values);
 }

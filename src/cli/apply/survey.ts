@@ -1,6 +1,7 @@
 /** Locks and reads all machines, and checks that they and the folder belong together. */
 import { CommandError } from '../../common/command-error.ts';
 import { dataDirIn, ownerOf } from '../init/templates.ts';
+import { checkBinding } from './addresses.ts';
 import type { ApplyFlags } from './flags.ts';
 import { type MachineState, readState } from './remote.ts';
 import { type SshConnection, Unreachable } from './ssh.ts';
@@ -35,6 +36,7 @@ export async function survey(
     });
     const installed = await readState(ssh, dataDirIn(node.files['kvorum.conf']));
     checkOwner({ ...node, ssh, installed }, plan.id);
+    await checkBinding(node, ssh);
     surveyed.push({ ...node, ssh, installed });
   }
   checkData(surveyed, flags);

@@ -80,6 +80,11 @@ export class Folder {
     return true;
   }
 
+  /** Whether the file has a change that is not written yet. */
+  isPending(name: string): boolean {
+    return this.#pending.has(name);
+  }
+
   hasGenerated(name: string, text: string): boolean {
     return this.#checksums.has(checksumLine(name, text));
   }

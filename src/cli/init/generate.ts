@@ -1,12 +1,14 @@
 /** Generates the nodes' folders, `env` and `haproxy.cfg` from the sources in the operator's folder. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf } from '../../backup/errors.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { toText, utf8Of } from '../../formats/text.ts';
 import { COPIED_FILES, digestOfFiles } from '../../server/config/generated.ts';
+import { shellWord } from '../shell-word.ts';
 import { certificatesIn, newKey, nodeCertificate, type Pair } from './certificates.ts';
 import { directivesIn } from './directives.ts';
 import type { Folder } from './folder.ts';
@@ -31,6 +33,13 @@ export const LOOPBACK_NAMES: readonly string[] = ['localhost', '127.0.0.1'];
 export type NodeFiles = Readonly<Partial<Record<string, string>>>;
 
 export function savedPlan(folder: Folder): Plan {
+  const outer = ['..', '../..']
+    .map((up) => join(folder.dir, up))
+    .find((dir) => existsSync(join(dir, PLAN_FILE)));
+  if (outer !== undefined && folder.find(PLAN_FILE) === null)
+    throw new CommandError(
+      `${folder.dir} is not the directory that kvorum init wrote; pass --dir ${shellWord(outer)}`,
+    );
   const text = folder.get(PLAN_FILE);
   try {
     return parsePlan(text);

@@ -1,5 +1,5 @@
 /** The files of the operator's folder: which are sources, and which belong in Git. */
-import { readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { CHECKSUMS_FILE, type Folder } from './folder.ts';
 import type { Plan } from './plan.ts';
 import { INSTALLED_FILES, OPTIONAL_FILES, SECRET_FILES } from './templates.ts';
@@ -67,10 +67,12 @@ export function unknownFiles(folder: Folder, plan: Plan): string[] {
     ENVIRONMENT_FILE,
     ...ofNodes.flatMap((prefix) => [...INSTALLED_FILES, 'install.sh'].map((name) => prefix + name)),
   ]);
-  return ['', 'operator/', ...ofNodes].flatMap((prefix) =>
-    readdirSync(folder.pathOf(prefix), { withFileTypes: true })
-      .filter((entry) => !UNREPORTED.test(entry.name) && (prefix !== '' || entry.isFile()))
-      .map(({ name }) => prefix + name)
-      .filter((name) => !known.has(name)),
+  // A dry run does not create the folder of a new node.
+  return ['', 'operator/', ...ofNodes.filter((prefix) => existsSync(folder.pathOf(prefix)))].flatMap(
+    (prefix) =>
+      readdirSync(folder.pathOf(prefix), { withFileTypes: true })
+        .filter((entry) => !UNREPORTED.test(entry.name) && (prefix !== '' || entry.isFile()))
+        .map(({ name }) => prefix + name)
+        .filter((name) => !known.has(name)),
   );
 }

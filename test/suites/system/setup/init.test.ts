@@ -2,6 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import {
   appendFileSync,
+  chmodSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -208,6 +209,17 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
       'AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=sesame',
       "kvorum.env:1: systemd can't read",
     ],
+    [
+      'operator/kvorum.env',
+      'AWS_SECRET_ACCESS_KEY=sesame # old',
+      'kvorum.env:1: systemd would read the comment',
+    ],
+    [
+      'operator/kvorum.env',
+      'AWS_SECRET_ACCESS_KEY="sesame"#old',
+      'kvorum.env:1: systemd would read the comment',
+    ],
+    ['operator/kvorum.env', '# A=b # c\nA="sesame #1"\nB=#a#b', "ssh can't be started"],
     ['operator/users.acl', 'heartbeat 300', 'must begin with "user"'],
     ['operator/kvorum.conf', 'user shop on >sesame', 'Git does not ignore that file'],
     ['operator/n1.env', 'A=b', 'n1.env is ignored'],
@@ -222,6 +234,100 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     const { code, err } = await startKvorum(['apply', '--dir', dir], { env: { PATH: dir } }).ended;
     expect([code, err]).toEqual([1, expect.stringContaining(message)]);
     expect(err).not.toContain('sesame');
+  });
+
+  test.each([
+    [
+      '10.0.0.1 10.0.0.2',
+      'kvorum',
+      'bind 127.0.0.1 -::1',
+      /kvorum.conf:\d+: bind: .* n1 would not listen at 10.0.0.1/,
+    ],
+    ['10.0.0.1', 'n1', 'host LocalHost', /n1 would not listen/],
+    ['127.0.0.2', 'n1', 'host 127.0.0.1', /n1 would not listen/],
+    ['a.test', 'n1', 'host 0:0::1', /n1 would not listen/],
+    ['10.0.0.1 10.0.0.2', 'kvorum', 'bind 10.0.0.1', /n2 would not listen/],
+    ['10.0.0.1 10.0.0.2', 'kvorum', 'bind 192.168.0.1', /n1 would not listen/],
+    ['a.test b.test', 'n2', 'host a.test', /n2 would not listen/],
+    ['fd00::1', 'kvorum', 'bind * -::*', /use "host ::"/],
+    [
+      '10.0.0.1 10.0.0.2',
+      'kvorum',
+      'announce 10.0.0.1:6380\nsentinel-port 26379',
+      /n2 would announce .* address of n1/,
+    ],
+    [
+      '10.0.0.1 10.0.0.2',
+      'kvorum',
+      'announce kv.test:6380\nsentinel-port 26379',
+      /n1 would announce .* address of n2/,
+    ],
+    ['10.0.0.1 10.0.0.2', 'kvorum', 'announce kv.test:6380', /^accepted$/],
+    ['fd00::1 fd00::2', 'n2', 'announce [FD00:0::1]:6380\ncluster-enabled yes', /address of n1/],
+    ['10.0.0.1', 'n1', 'announce localhost:6380\ncluster-enabled yes', /each client's own machine/],
+    ['10.0.0.1', 'n1', 'announce 0.0.0.0:6380\ncluster-enabled yes', /each client's own machine/],
+    ['10.0.0.1', 'n1', 'announce kv.test:6380\nsentinel-port 26379', /--tls-name kv.test/],
+    ['10.0.0.1 --tls-name kv.test', 'n1', 'announce kv.test:6380\nsentinel-port 26379', /^accepted$/],
+    ['10.0.0.1 10.0.0.2', 'kvorum', 'host 0.0.0.0', /^accepted$/],
+    ['10.0.0.1 fd00::2', 'kvorum', 'host ::', /^accepted$/],
+    ['10.0.0.1 10.0.0.2', 'kvorum', 'host private-interface', /^accepted$/],
+    ['10.0.0.1 10.0.0.2', 'n1', 'bind 127.0.0.1 192.168.0.1\nannounce 10.0.0.1:16380', /^accepted$/],
+    ['fd00::1', 'n1', 'host FD00:0::1', /^accepted$/],
+    ['localhost', 'kvorum', 'bind 127.0.0.1', /^accepted$/],
+  ])(
+    'lets apply compare the addresses %s with a %s.conf that has %j',
+    async (addresses, file, lines, result) => {
+      const { dir, init } = newDirectory();
+      await init(addresses);
+      appendFileSync(join(dir, `operator/${file}.conf`), `${lines}\n`);
+      expect(await readSource({ dir, timeout: '' }).then(() => 'accepted', String)).toMatch(result);
+    },
+  );
+
+  test.each([
+    ['a new address and a new node', '"127.0.0.1"', '"127.0.0.11" }, { "name": "n2", "host": "127.0.0.2"'],
+    ['a folder of release 0.7.0', '{', '{ "backupTo": "/srv/backups",'],
+  ])('lets a dry run validate %s without a change of the folder', async (_, before, after) => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    const path = join(dir, 'operator/cluster.json');
+    writeFileSync(path, readFileSync(path, 'utf8').replace(before, after));
+    if (after.includes('backupTo')) rmSync(join(dir, 'operator/kvorum.conf'));
+    appendFileSync(join(dir, 'n1/install.sh'), '# mine\n');
+    const files = filesIn(dir);
+    const { declared } = await readSource({ dir, timeout: '', dryRun: true, overwrite: true });
+    expect(filesIn(dir)).toEqual(files);
+    expect(declared).toEqual((await readSource({ dir, timeout: '', overwrite: true })).declared);
+  });
+
+  test.each([
+    ['init', true],
+    ['init --add 127.0.0.1', true],
+    ['apply --timeout soon', true],
+    ['apply --dry-run', false],
+  ])('reports secrets that others can read after %s, and makes them private: %s', async (line, restricts) => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    writeFileSync(join(dir, 'operator/users.acl'), 'user shop on >sesame\n');
+    const names = ['operator', 'operator/users.acl', 'n1', 'n1/kvorum.conf'];
+    for (const name of names) chmodSync(join(dir, name), 0o755);
+    const { err } = await startKvorum([...line.split(' '), '--dir', dir], { env: { PATH: dir } }).ended;
+    expect(err).toMatch(
+      restricts ? /other users could read secrets/ : /other users can read secrets; run chmod/,
+    );
+    for (const name of names)
+      expect(statSync(join(dir, name)).mode & 0o777, name).toBe(restricts ? 0o700 : 0o755);
+    expect(statSync(join(dir, 'operator/ca.crt')).mode & 0o777).toBe(0o644);
+  });
+
+  test.each([
+    ['', '.'],
+    ['operator', '..'],
+  ])('tells apply where the folder is, when it runs in its part %j', async (part, path) => {
+    const { dir, init } = newDirectory();
+    await init('127.0.0.1');
+    const { err } = await startKvorum(['apply'], { cwd: join(dir, part) }).ended;
+    expect(err).toContain(`pass --dir ${path}\n`);
   });
 
   test.each([
