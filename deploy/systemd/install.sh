@@ -2,14 +2,17 @@
 # Brings this machine to the state in this folder, which kvorum has generated: see docs/operations/without-apply.md.
 # It validates everything first, and can be repeated after an interruption.
 #
-#   install.sh [ARCHIVE | --release VERSION] [--new-cluster] [--check] [--overwrite] [--restart] [--no-wait]
+#   install.sh [ARCHIVE | --release VERSION] [--new-cluster] [--check | --dry-run] [--overwrite] [--restart]
+#              [--no-wait | --no-start]
 #
 #   ARCHIVE, --release   switches to that release; otherwise the installed kvorum stays
 #   --new-cluster        permits a new, empty cluster; pass it on all machines the first time
 #   --check              only validates, lists the changes, and unpacks the archive
+#   --dry-run            is like --check, but leaves nothing on the machine
 #   --overwrite          replaces files that were edited on the machine, which are otherwise kept and reported
 #   --restart            restarts the node even if no change needs that
 #   --no-wait            waits only until the node has loaded its data, instead of until it serves again
+#   --no-start           stops the node instead of restarting it, for a restore
 #
 # It does not look at the other nodes, so run it on one machine at a time. The current and the previous release
 # are in /opt/kvorum-releases. /usr/local/bin/kvorum and /opt/kvorum are links to the current one.
@@ -32,6 +35,7 @@ releases=/opt/kvorum-releases
 staging=/run/kvorum-staging
 # Exists from the first change that needs a restart until that restart, or until a reboot.
 restart_marker=/run/kvorum-restart
+lock=/run/kvorum-install.lock
 READY_SECONDS_MAX=600
 
 fail() {
@@ -50,6 +54,9 @@ content_of() {
   case $1 in *.conf | *.env | *.service) ignored='^[[:space:]]*(#|$)' ;; *) ignored='^$' ;; esac
   sed 's/[[:space:]]*$//' "$1" | grep -avE "$ignored" || true
 }
+
+# Notes a path that is about to be created, so that a dry run removes it at its end.
+will_create() { if $dry_run && [ ! -e "$1" ]; then created="$1 $created"; fi; }
 
 # Points the link $2 at $1, atomically.
 link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2"; }
@@ -77,6 +84,7 @@ add_release() {
     fail "the release does not run here. If a library is missing, install it (libstdc++6 or libstdc++); otherwise use the archive for $(uname -sm)"
   added=$releases/$version-$(hash_of $releases/unpacking)
   sync -f $releases
+  will_create "$added"
   [ -d "$added" ] || mv -T $releases/unpacking "$added"
   rm -rf $releases/unpacking
 }
@@ -86,10 +94,12 @@ choose_release() {
   installed=$(command -v kvorum) && installed=$(readlink -e "$installed") || installed=
   program=$installed
   if [ -n "$archive" ]; then
+    will_create $releases
     mkdir -p $releases/unpacking
-    tar -xzf - -C $releases/unpacking --strip-components 1 --no-same-owner <"$archive" &&
-      [ -f $releases/unpacking/bin/kvorum ] ||
+    tar -xzf - -C $releases/unpacking --strip-components 1 --no-same-owner <"$archive" ||
       fail 'the archive is incomplete, or is not one of kvorum; copy it again'
+    [ -f $releases/unpacking/bin/kvorum ] ||
+      fail 'the archive has no bin/kvorum, like the sources or a file from npm pack; use kvorum-<version>-linux-<cpu>.tar.gz, which npm run archive builds'
     add_release
     program=$added/bin/kvorum
   elif [ -n "$release" ]; then
@@ -184,9 +194,11 @@ check_settings() {
   [ -f "$folder/kvorum.service" ] || fail "$folder/kvorum.service is missing; copy the whole folder"
   # systemd would ignore the line, and copy its secret into the journal.
   ! grep -qsE '^\s*export\s' $staging/kvorum.env || fail 'kvorum.env must have one NAME=value on each line, without export'
+  ! grep -qsE "^\s*\w+\s*=(\s*(\"[^\"\\]*\"|'[^']*')\s*|[^\"']*\s)#" $staging/kvorum.env ||
+    fail 'systemd would read a comment in kvorum.env as a part of the value; move it to a line of its own'
   # Such settings depend on variables that only systemd loads.
   if grep -qs '^ *KVORUM_' $staging/kvorum.env; then return; fi
-  (cd / && env -i PATH="$PATH" "$program" serve $staging/kvorum.conf --check >/dev/null) ||
+  (cd / && env -i PATH="$PATH" NODE_DISABLE_COMPILE_CACHE=1 "$program" serve $staging/kvorum.conf --check >/dev/null) ||
     fail 'the node would not start with these files, so nothing was changed'
 }
 
@@ -280,14 +292,17 @@ restart_node() {
   fail "the node is not ready after $READY_SECONDS_MAX s: $(property StatusText)"
 }
 
-archive='' release='' new_cluster=false check=false overwrite=false restart=false wait=true
+archive='' release='' new_cluster=false check=false dry_run=false overwrite=false restart=false wait=true start=true
+created=''
 while [ $# -gt 0 ]; do
   case $1 in
     --new-cluster) new_cluster=true ;;
     --check) check=true ;;
+    --dry-run) check=true dry_run=true && export NODE_DISABLE_COMPILE_CACHE=1 ;;
     --overwrite) overwrite=true ;;
     --restart) restart=true ;;
     --no-wait) wait=false ;;
+    --no-start) start=false ;;
     --release) release=${2:?needs a version} && shift ;;
     *)
       [ -z "$archive" ] && [ -f "$1" ] || fail "unexpected argument $1; pass options, and the path of one existing archive"
@@ -298,10 +313,11 @@ while [ $# -gt 0 ]; do
 done
 
 check_machine
-exec 9>/run/kvorum-install.lock
+will_create $lock
+exec 9>>$lock
 flock 9
 rm -rf $staging $releases/unpacking
-trap 'rm -rf $staging $releases/unpacking' EXIT
+trap 'rm -rf $staging $releases/unpacking $created' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 
 choose_release
@@ -323,7 +339,7 @@ if $new_cluster; then runuser -u kvorum -- touch "$data/new-cluster"; fi
 if $restart; then
   systemctl enable --quiet --no-reload kvorum
   systemctl daemon-reload
-  restart_node
+  if $start; then restart_node; else systemctl stop kvorum && rm $restart_marker; fi
 elif [ "$(property NeedDaemonReload)" = yes ]; then
   systemctl daemon-reload
 fi

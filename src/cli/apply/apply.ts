@@ -57,7 +57,7 @@ interface PlannedRun extends Run {
 export async function apply(flags: ApplyFlags): Promise<void> {
   const connections: SshConnection[] = [];
   const logIn = async (host: string): Promise<SshConnection> => {
-    const connection = await SshConnection.open(host);
+    const connection = await SshConnection.open(host, flags.dryRun);
     connections.push(connection);
     return connection;
   };

@@ -2,6 +2,7 @@
  * Tries new settings for backups: a bucket from each machine before any change, with the probe of `kvorum
  * doctor`, and every location with the first round of the restarted node.
  */
+import { NO_BACKUPS } from '../../backup/errors.ts';
 import { isUrl } from '../../backup/location.ts';
 import { CommandError } from '../../common/command-error.ts';
 import type { Finding } from '../../server/health/finding.ts';
@@ -13,11 +14,19 @@ import { openAlarms } from './health.ts';
 import { statusAt, type Statuses, waitUntilClear } from './live-cluster.ts';
 import type { SurveyedNode } from './survey.ts';
 
-/** The input has the variables. Prints nothing if a drop-in file gives the node others. */
-const PROBE = [
-  "if systemctl cat kvorum | grep -vF /etc/kvorum/kvorum.env | grep -qE '^\\s*Environment'; then exit; fi",
-  `env -i PATH="$PATH" sh -ac 'eval "$(cat)"; exec "$0" doctor --json --data-dir /run' "$1" || true`,
+/**
+ * Runs a command as the user of the node, with the variables in the input, and prints its exit code last.
+ * Prints nothing if a drop-in file gives the node other variables or permissions. A new machine has no such
+ * user yet.
+ */
+const AS_NODE = [
+  "if systemctl cat kvorum | grep -vE '/etc/kvorum/kvorum.env|^(User=kvorum|ProtectHome=yes|PrivateTmp=yes)$' |",
+  "  grep -qE '^\\s*(Environment|User|Group|SupplementaryGroups|ProtectHome|PrivateTmp)'; then exit; fi",
+  'if id kvorum >/dev/null 2>&1; then user=kvorum; else user=nobody; fi',
+  `runuser -u $user -- env -i PATH="$PATH" NODE_DISABLE_COMPILE_CACHE=1 sh -ac 'eval "$(cat)"; exec "$@"' sh "$@" && echo exit 0 || echo "exit $?"`,
 ];
+/** The systemd unit hides these directories. */
+const HIDDEN_FILE = /^\/(?:home|root|run\/user|tmp|var\/tmp)\//;
 
 /**
  * Whether the node's backups would depend on settings that it, or for a new machine the cluster, has not
@@ -37,20 +46,51 @@ export function needsTrial(node: SurveyedNode, nodes: readonly SurveyedNode[], s
 }
 
 /** `install.sh` tries a directory itself. `release`: the one that the machine has just received, if any. */
-export async function tryBucket({ name, ssh, files }: SurveyedNode, release: string | null): Promise<void> {
-  const location = locationIn(files);
-  if (location === null || !isUrl(location)) return;
-  const variables = Object.entries({ ...variablesOf(files['kvorum.env'] ?? ''), KVORUM_BACKUP_TO: location });
-  const input = Buffer.from(
-    variables.map(([variable, value]) => `${variable}=${shellWord(value)}\n`).join(''),
-    'latin1',
-  );
+export async function tryBucket(node: SurveyedNode, release: string | null): Promise<void> {
+  const location = bucketOf(node);
+  if (location === null) return;
   const program = release === null ? 'kvorum' : `/opt/kvorum-releases/${release}/bin/kvorum`;
-  const output = await ssh.run(PROBE, [program], input);
-  if (output.length === 0) return;
-  const { findings } = JSON.parse(output.toString()) as { readonly findings: readonly Finding[] };
+  const command = [program, 'doctor', '--json', '--data-dir', '/run'];
+  const { output } = await runAsNode(node, command, { KVORUM_BACKUP_TO: location });
+  if (output === '') return;
+  const { findings } = JSON.parse(output) as { readonly findings: readonly Finding[] };
   const failure = findings.find(({ topic, level }) => topic === 'backups' && level === 'error');
-  if (failure !== undefined) throw new CommandError(`${name}: ${failure.message}; ${failure.remedy}`);
+  if (failure !== undefined) throw new CommandError(`${node.name}: ${failure.message}; ${failure.remedy}`);
+}
+
+/** The trial of a dry run, which only reads: a bucket with versions would keep even a removed test file. */
+export async function listBucket(node: SurveyedNode): Promise<void> {
+  const location = bucketOf(node);
+  if (location === null || node.installed.program === null) return;
+  const command = ['sh', '-c', 'kvorum backup list "$0" 2>&1 >/dev/null', location];
+  // The command would otherwise fall back on the installed variables.
+  const { output, hasFailed } = await runAsNode(node, command, { KVORUM_CONFIG: '/dev/null' });
+  if (hasFailed && !output.includes(NO_BACKUPS))
+    throw new CommandError(`${node.name}: ${location} does not work: ${output.replace(/^kvorum: /, '')}`);
+}
+
+/** The output is empty if the command was not tried. */
+async function runAsNode(
+  { name, ssh, files }: SurveyedNode,
+  command: readonly string[],
+  moreVariables: Readonly<Record<string, string>>,
+): Promise<{ readonly output: string; readonly hasFailed: boolean }> {
+  const variables = { ...variablesOf(files['kvorum.env'] ?? ''), ...moreVariables };
+  const lines = Object.entries(variables).map(([variable, value]) => `${variable}=${shellWord(value)}\n`);
+  const printed = (await ssh.run(AS_NODE, command, Buffer.from(lines.join(''), 'latin1'))).toString();
+  const [, output, code] = /^(.*)exit (\d+)\n$/s.exec(printed) ?? [];
+  if (output === undefined) return { output: '', hasFailed: false };
+  const credentials = variables['AWS_SHARED_CREDENTIALS_FILE'] ?? '';
+  if (HIDDEN_FILE.test(credentials) && !variables['AWS_ACCESS_KEY_ID'])
+    throw new CommandError(
+      `${name}: the service can't read ${credentials}; move that file to a directory such as /etc/aws`,
+    );
+  return { output: output.trim(), hasFailed: code !== '0' };
+}
+
+function bucketOf({ files }: SurveyedNode): string | null {
+  const location = locationIn(files);
+  return location !== null && isUrl(location) ? location : null;
 }
 
 /** Waits until the node has used the location, so that its alarms show the result. */

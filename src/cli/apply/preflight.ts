@@ -1,6 +1,6 @@
 /** Lets `install.sh` validate the files and the release on a machine, without changing its node. */
 import { CommandError } from '../../common/command-error.ts';
-import { needsTrial, tryBucket } from './backup-trial.ts';
+import { listBucket, needsTrial, tryBucket } from './backup-trial.ts';
 import type { ApplyFlags } from './flags.ts';
 import type { Statuses } from './live-cluster.ts';
 import { archiveForNewMachines, checkDowngrade, readRelease } from './release.ts';
@@ -39,6 +39,8 @@ export class Preflight {
     const [flags, statuses] = [this.#flags, this.#statuses];
     const args = [
       ...(this.bootstraps ? ['--new-cluster'] : []),
+      // A node without data or peers would exit. The restore starts it.
+      ...(flags.restore !== undefined && this.#nodes.length === 1 ? ['--no-start'] : []),
       ...(flags.overwrite ? ['--overwrite'] : []),
       ...(flags.restart || statuses.get(node.name)?.file?.changed.length ? ['--restart'] : []),
     ];
@@ -46,7 +48,7 @@ export class Preflight {
     if (typeof this.#release === 'string') this.#checkDowngrade(this.#release);
     const report = await install(node.ssh, node.files, [
       ...args,
-      '--check',
+      flags.dryRun ? '--dry-run' : '--check',
       ...(await this.#provideRelease(node)),
     ]);
     if (report.release !== null) {
@@ -55,7 +57,7 @@ export class Preflight {
     }
     // A restore needs only to read the location.
     const triesBackups = flags.restore === undefined && needsTrial(node, this.#nodes, statuses);
-    if (triesBackups) await tryBucket(node, report.release);
+    if (triesBackups) await (flags.dryRun ? listBucket(node) : tryBucket(node, report.release));
     this.checked.set(node.name, { args, report, triesBackups });
     return report;
   }

@@ -41,14 +41,21 @@ const LOCK_PATH = '/run/kvorum-apply.lock';
 const AS_ROOT = '[ "$(id -u)" = 0 ] || set -- sudo -n -- "$@"; exec "$@"';
 /** A login script may print something before this line. */
 const GREETING = 'kvorum-session';
-/** One line, because the login shell may be any. */
+/**
+ * One line, because the login shell may be any. An argument marks a dry run, which removes a lock file that
+ * it has created, and keeps Node from writing its cache.
+ */
 const SESSION = [
   'PATH=/usr/local/bin:$PATH:/usr/sbin:/sbin; umask 077; cd /',
+  `created=; [ $# = 0 ] || [ -e ${LOCK_PATH} ] || created=${LOCK_PATH}`,
+  '[ $# = 0 ] || export NODE_DISABLE_COMPILE_CACHE=1',
   `exec 3>&1 8>>${LOCK_PATH}`,
   `flock -n 8 || echo "Waiting for another run on $(uname -n): $(cat ${LOCK_PATH})" >&2`,
-  `flock -w ${LOCK_WAIT_SECONDS} -E ${LOCK_FAILURE} 8 || exit`,
+  `lock() { flock -w ${LOCK_WAIT_SECONDS} -E ${LOCK_FAILURE} 8 || exit; }`,
+  // The previous holder may have removed the file.
+  `lock; while [ -e /dev/fd/8 ] && [ ! /dev/fd/8 -ef ${LOCK_PATH} ]; do exec 8>>${LOCK_PATH}; lock; done`,
   `echo "\${SUDO_USER:-root} started it on $(date -u)" >${LOCK_PATH}`,
-  `trap "rm -f ${UPLOAD_PATH}" EXIT; trap exit HUP PIPE TERM`,
+  `trap ": >${LOCK_PATH}; rm -f ${UPLOAD_PATH} $created" EXIT; trap exit HUP PIPE TERM`,
   `receive() { timeout ${SILENCE_SECONDS_MAX} "$@"; }`,
   'encode() { base64 | tr -dc A-Za-z0-9+/=; echo; }',
   'execute() { sh -ec "$(echo "$1" | base64 -d)" 3>&-; echo " $?" >&2; cat >/dev/null; }',
@@ -75,14 +82,18 @@ export class SshConnection {
   #messages = '';
 
   /** `configuration`: the output of `ssh -G`. */
-  private constructor(host: string, configuration: string) {
+  private constructor(host: string, configuration: string, isDryRun: boolean) {
     this.host = host;
-    if (!/^controlpath /m.test(configuration) && process.platform !== 'win32') {
+    const [socket] = /(?<=^controlpath ).*/m.exec(configuration) ?? [];
+    // The proxy of a tunnel would change the hash that %C stands for.
+    if (socket !== undefined) this.#controlOptions = ['-S', socket];
+    else if (process.platform !== 'win32') {
       this.#directory = mkdtempSync(join(SOCKET_PARENT.test(tmpdir()) ? tmpdir() : '/tmp', 'kvorum-'));
       this.#controlOptions = ['-o', `ControlPath=${this.#directory}/ssh`, '-o', 'ControlPersist=no'];
     }
     const options = [...loginOptions(configuration), '-o', 'ControlMaster=auto', ...this.#controlOptions];
-    const command = ['sh', '-c', AS_ROOT, 'sh', 'sh', '-c', SESSION].map(shellWord).join(' ');
+    const session = ['sh', '-c', SESSION, ...(isDryRun ? ['sh', 'dry-run'] : [])];
+    const command = ['sh', '-c', AS_ROOT, 'sh', ...session].map(shellWord).join(' ');
     this.#ssh = spawn('ssh', [...options, '--', host, command]);
     this.#closed = once(this.#ssh, 'close').catch(() => {});
     this.#lines = createInterface({ input: this.#ssh.stdout })[Symbol.asyncIterator]();
@@ -97,8 +108,8 @@ export class SshConnection {
   }
 
   /** Logs in, and takes the lock. ssh may ask questions, so open one connection at a time. */
-  static async open(host: string): Promise<SshConnection> {
-    const connection = new SshConnection(host, await configurationOf(host));
+  static async open(host: string, isDryRun = false): Promise<SshConnection> {
+    const connection = new SshConnection(host, await configurationOf(host), isDryRun);
     // ssh asks for that only if its standard error is a terminal.
     const hint = setTimeout(() => {
       if (process.stderr.isTTY && connection.#messages === '')
