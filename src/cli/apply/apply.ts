@@ -7,7 +7,8 @@
  * 3. Install on one machine at a time (`rollout.ts`), in stages if nodes must accept two credentials
  *    meanwhile (`stages.ts`). Then change the members (`members.ts`), and the settings and users
  *    (`replicated.ts`).
- * 4. Report the alarms and the unfinished steps (`health.ts`).
+ * 4. Connect as a client (`client-access.ts`), and report the problems and the unfinished steps
+ *    (`health.ts`).
  *
  * It records no progress. Every run derives its steps from the machines, so it also finishes an interrupted
  * one.
@@ -25,6 +26,7 @@ import { shellWord } from '../shell-word.ts';
 import { throwCommandError } from '../system-error.ts';
 import { say } from '../visible.ts';
 import { type ChangePlan, changes, type Facts, isSharded, planChanges } from './change-plan.ts';
+import { checkAccess } from './client-access.ts';
 import { Consent, optionFor } from './consent.ts';
 import { collectFacts, type Run, show } from './facts.ts';
 import type { ApplyFlags } from './flags.ts';
@@ -154,7 +156,7 @@ async function act(run: PlannedRun): Promise<void> {
     (left ?? []).filter((each) => each.isTooNew === isTooNew).map(({ text }) => text);
   const sentences = (...rows: (readonly [boolean, string])[]): string[] =>
     rows.flatMap(([applies, text]) => (applies ? text : []));
-  await report(cluster, {
+  await report(run, {
     names: nodes.map(({ name }) => name),
     kept: [...keptVoters, ...textsOf(false)],
     omitted: [
@@ -175,13 +177,21 @@ async function act(run: PlannedRun): Promise<void> {
   });
 }
 
-async function report(cluster: LiveCluster, rest: Omit<Outcome, 'statuses'>): Promise<void> {
-  let outcome: Outcome = { ...rest, statuses: new Map() };
+async function report(
+  { cluster, nodes, source }: Run,
+  rest: Omit<Outcome, 'statuses' | 'committed'>,
+): Promise<void> {
+  let outcome: Outcome = {
+    ...rest,
+    statuses: new Map(),
+    committed: (await cluster.view())?.commitIndex ?? 0,
+  };
   await waitUntilClear(async () => {
-    outcome = { ...rest, statuses: await cluster.statuses('desired') };
+    outcome = { ...outcome, statuses: await cluster.statuses('desired') };
     return problemsOf(outcome)[0] ?? null;
   }, SETTLE_MS);
-  say(summaryOf(outcome).join('\n'));
+  const access = await checkAccess(nodes, outcome.statuses, source.declared);
+  say(summaryOf(outcome, access).join('\n'));
 }
 
 function clusterIdIn({ restore }: ApplyFlags): string | null {

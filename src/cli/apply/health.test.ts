@@ -1,13 +1,20 @@
 import { expect, test } from 'vitest';
+import type { Access } from './client-access.ts';
 import { stoppingAlarms, summaryOf } from './health.ts';
 import type { Statuses } from './live-cluster.ts';
 
 function statusesOf(alarms: Record<string, string | undefined>, ofFirst = {}): Statuses {
-  const entries = Object.entries(alarms).map(
-    ([node, name], at) =>
-      [node, { version: '1', alarms: name ? [{ name }] : [], ...(at === 0 && ofFirst) }] as const,
-  );
+  const members = Object.keys(alarms).map((id) => ({ id, connected: true }));
+  const entries = Object.entries(alarms).map(([id, name], at) => {
+    const status = { id, version: '1', role: id === 'n2' ? 'leader' : 'follower', appliedIndex: 7, members };
+    return [id, { ...status, alarms: name ? [{ name }] : [], ...(at === 0 && ofFirst) }] as const;
+  });
   return new Map(entries) as unknown as Statuses;
+}
+
+function reportOf(statuses: Statuses, kept: readonly string[], access: Partial<Access> = {}): string {
+  const outcome = { names: ['n1', 'n2'], statuses, committed: 7, kept, omitted: [], reminders: [] };
+  return summaryOf(outcome, { rejecting: [], unverified: [], notes: [], ...access }).join('\n');
 }
 
 test.each([
@@ -33,8 +40,42 @@ test.each([
   ['upgrade-to-finalize', { role: 'leader', upgrade: { waitsFor: [] } }, [], /^Ready.*\n.*--finalize/],
   ['', { role: 'leader', version: '2', upgrade: { waitsFor: [{}] } }, [], /^Applied.*\n.*\(n1 2, n2 1\).*$/],
 ])('a run that ends with the alarm %j and %j, and keeps %j, reports %s', (alarm, ofFirst, kept, report) => {
-  const statuses = statusesOf({ n1: alarm, n2: '' }, ofFirst);
-  expect(summaryOf({ names: ['n1', 'n2'], statuses, kept, omitted: [], reminders: [] }).join('\n')).toMatch(
-    report,
-  );
+  expect(reportOf(statusesOf({ n1: alarm, n2: '' }, ofFirst), kept)).toMatch(report);
+});
+
+test.each([
+  [
+    {
+      members: [
+        { id: 'n1', connected: true },
+        { id: 'n2', url: 'a', problem: 'refused' },
+      ],
+    },
+    "n1 can't reach n2 at a (refused)",
+  ],
+  [{ members: [{ id: 'n1', connected: true }] }, 'n1 does not know n2'],
+  [{ appliedIndex: 6 }, 'n1 has not applied'],
+  [
+    { file: { differences: ['another user'] } },
+    'n1 reports other users or settings than the leader: another user',
+  ],
+])('a cluster whose follower has %j is not ready, although it has no alarm', (ofFirst, problem) => {
+  const report = reportOf(statusesOf({ n1: '', n2: '' }, ofFirst), ['a user']);
+  expect(report).toContain(`needs attention:\n  ${problem}`);
+  expect(report).not.toContain('Ready');
+});
+
+test.each([
+  [{ rejecting: ['n1'] }, [], /^Applied.*attention:\n +the user default can't log in .* at n1$/],
+  [{ rejecting: ['n1'] }, ['the user default has a password that is only in the cluster'], /^Applied/],
+  [{ rejecting: ['n1'] }, ['the user default-2 is off in the cluster'], /^Applied/],
+  [{ rejecting: ['n1'] }, ['the user default is off in the cluster'], /^Ready: n1, n2.\nKept/],
+  [
+    { unverified: ['n1 at a'] },
+    [],
+    /^Applied.*could not verify that:\n +clients can connect to n1 at a\n +What to do/,
+  ],
+  [{ notes: ['Only here.'] }, [], /^Ready.*\nOnly here.$/],
+])('a run whose connections end with %j, and that keeps %j, reports %s', (access, kept, report) => {
+  expect(reportOf(statusesOf({ n1: '', n2: '' }), kept, access)).toMatch(report);
 });

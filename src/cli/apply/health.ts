@@ -1,7 +1,12 @@
 /** Decides which alarms stop a rollout, and what a run reports at its end. */
+import { isDeepStrictEqual } from 'node:util';
 import { ALARM_KINDS } from '../../server/health/alarms.ts';
 import type { Alarm } from '../../server/status.ts';
+import type { Access } from './client-access.ts';
 import type { Statuses } from './live-cluster.ts';
+
+/** The differences that explain a rejected login, if the operator has chosen to keep them. */
+const KEPT_LOCKOUT = /^the user default (?:is off|has restrictions|does not have)/;
 
 export interface OpenAlarm extends Alarm {
   /** The names of the nodes that have raised it. */
@@ -50,6 +55,8 @@ export function describeAlarm({ name, nodes, message }: OpenAlarm): string {
 export interface Outcome {
   readonly names: readonly string[];
   readonly statuses: Statuses;
+  /** The leader's commit index after the last change. */
+  readonly committed: number;
   /** What the folder lacks, and the operator has chosen to keep. */
   readonly kept: readonly string[];
   /** The other differences from the folder, as sentences. */
@@ -59,7 +66,8 @@ export interface Outcome {
 }
 
 /** Returns what keeps the cluster from being healthy. */
-export function problemsOf({ names, statuses, kept }: Outcome): string[] {
+export function problemsOf(outcome: Outcome): string[] {
+  const { names, statuses, kept } = outcome;
   const alarms = openAlarms(statuses).filter(
     ({ name }) => name !== 'upgrade-to-finalize' && !(name === 'file-differs' && kept.length > 0),
   );
@@ -71,20 +79,59 @@ export function problemsOf({ names, statuses, kept }: Outcome): string[] {
       ? [`the nodes run different releases (${versions}); run kvorum apply --release with one of them`]
       : []),
     ...alarms.map((alarm) => `${describeAlarm(alarm)}\n    What to do: ${alarm.remedy}`),
+    ...missingLinks(statuses),
+    // Releases may describe the same difference in other words.
+    ...(isMixed ? [] : unequalNodes(outcome)),
   ];
 }
 
-export function summaryOf(outcome: Outcome): string[] {
+/** Only the leader raises an alarm about a link, but any node may be the next leader. */
+function missingLinks(statuses: Statuses): string[] {
+  return [...statuses].flatMap(([name, { members }]) =>
+    [...statuses].flatMap(([otherName, { id }]) => {
+      const member = members.find((each) => each.id === id);
+      if (member === undefined) return `${name} does not know ${otherName} as a member`;
+      return member.connected
+        ? []
+        : `${name} can't reach ${otherName} at ${member.url} (${member.problem ?? 'no connection'}); check that the port is open between the machines`;
+    }),
+  );
+}
+
+/** The run has compared only the leader with the folder. Each node compares itself with its own files. */
+function unequalNodes({ statuses, committed }: Outcome): string[] {
+  const leader = [...statuses.values()].find(({ role }) => role === 'leader');
+  if (leader === undefined) return ['no node is the leader'];
+  return [...statuses].flatMap(([name, { appliedIndex, file }]) => {
+    if (appliedIndex < committed) return `${name} has not applied the latest changes yet`;
+    return isDeepStrictEqual(file?.differences, leader.file?.differences)
+      ? []
+      : `${name} reports other users or settings than the leader: ${file?.differences.join('; ') || 'no differences'}`;
+  });
+}
+
+export function summaryOf(outcome: Outcome, access: Access): string[] {
   const { names, statuses, kept, omitted, reminders } = outcome;
   const problems = problemsOf(outcome);
+  if (access.rejecting.length > 0 && !kept.some((text) => KEPT_LOCKOUT.test(text)))
+    problems.push(`the user default can't log in with operator/password at ${access.rejecting.join(', ')}`);
+  const unverified = access.unverified.map((port) => `clients can connect to ${port}`);
+  const applied = `Applied to ${names.join(', ')}`;
   const match = kept.length + omitted.length === 0 ? ' The cluster matches the folder.' : '';
   const canFinalize = [...statuses.values()].some(
     ({ role, upgrade }) => role === 'leader' && upgrade?.waitsFor.length === 0,
   );
   return [
-    problems.length === 0
-      ? `Ready: ${names.join(', ')}.${match}`
-      : [`Applied to ${names.join(', ')}, but the cluster needs attention:`, ...problems].join('\n  '),
+    ...(problems.length + unverified.length === 0 ? [`Ready: ${names.join(', ')}.${match}`] : []),
+    ...section(`${applied}, but the cluster needs attention:`, problems),
+    ...section(
+      problems.length === 0
+        ? `${applied}. The nodes are healthy, but this run could not verify that:`
+        : 'This run also could not verify that:',
+      unverified,
+      'What to do: run kvorum doctor on the machine of a client; if it has no access either, correct announce or the firewall',
+    ),
+    ...access.notes,
     ...kept.map((text) => `Kept until you pass --prune: ${text}`),
     ...omitted,
     ...reminders,
@@ -92,4 +139,8 @@ export function summaryOf(outcome: Outcome): string[] {
       ? ['When you no longer need to return to the previous release, run kvorum apply --finalize.']
       : []),
   ];
+}
+
+function section(title: string, lines: readonly string[], ...last: readonly string[]): string[] {
+  return lines.length === 0 ? [] : [[title, ...lines, ...last].join('\n  ')];
 }

@@ -111,14 +111,24 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
   });
 
   test('stops at a node that does not start, and goes back', async () => {
-    operator.edit('kvorum.conf', (text) => `${text}host 10.0.0.99\n`);
+    operator.edit('kvorum.conf', (text) => `${text}sentinel-port 22\n`);
     const failure = await operator.type('kvorum apply').catch(String);
-    expect(failure).toMatch(/no such address.*To go back/s);
+    expect(failure).toMatch(/failed to start.*To go back/s);
     expect(failure.match(/: installing/g)).toHaveLength(1);
-    operator.edit('kvorum.conf', (text) => text.replace('host 10.0.0.99\n', ''));
+    operator.edit('kvorum.conf', (text) => text.replace('sentinel-port 22\n', ''));
     await operator.type('kvorum apply');
     await operator.expectVoters('n1', 'n2', 'n3');
     await operator.expectServing();
+  });
+
+  test('does not print Ready while two followers are cut off from each other', async () => {
+    await operator.type('kvorum cluster transfer n1');
+    await operator.at('10.0.0.2').run('ip route add prohibit 10.0.0.3');
+    await expect
+      .poll(() => operator.type('kvorum apply'), PATIENTLY)
+      .toMatch(/needs attention.*n2 can't reach n3/s);
+    await operator.at('10.0.0.2').run('ip route delete 10.0.0.3');
+    await expect.poll(() => operator.type('kvorum apply'), PATIENTLY).toMatch(/matches the folder.$/);
   });
 
   test('restarts no node while another is unreachable', async () => {

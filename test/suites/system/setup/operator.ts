@@ -42,12 +42,12 @@ export class Operator {
 
   readonly #place: Place;
 
-  /** Call in a `describe`, whose tests then share three machines. */
-  constructor(place: Place = 'site') {
+  /** Call in a `describe`, whose tests then share the machines. */
+  constructor(place: Place = 'site', hosts: readonly string[] = HOSTS) {
     this.#place = place;
     beforeAll(async () => {
       this.#site = await Site.start();
-      for (const host of HOSTS) await this.addMachine(host);
+      for (const host of hosts) await this.addMachine(host);
       await this.#run('touch variables; mkdir client');
       if (place === 'site') return;
       await this.#site.addMachine(JUMP_HOST);
