@@ -262,7 +262,7 @@ class Server {
     this.#logger = newLogger(config, this.#console.timeline.logged);
     this.#limits = new LimitLog(systemClock, this.#logger);
     this.#guard = new Guard(config.clusterSecret);
-    this.#users = new Users(config.password, catalogue);
+    this.#users = new Users(config.password, catalogue, config.declarations?.users);
     this.#fileMonitor = config.file && new FileMonitor(config.file, config, this.#users, this.#logger);
     this.#httpAddress = { host: config.host, port: config.httpPort };
     this.#clientAddress = config.announce ?? { host: config.host, port: config.port };
@@ -347,7 +347,7 @@ class Server {
     meter.onStepLimit = driver.activity.stopped;
     meter.onWatchLimit = driver.activity.hitWatchLimit;
     driver.activity.limits = this.#limits;
-    this.#users.attach(driver, notes);
+    this.#users.attach(driver);
     this.#fileMonitor?.attach(driver);
     this.#retainChanges(api.attach(driver, store, wal.identity.clusterId), notes, beginning === null);
     const forwarder = (this.#forwarder = this.#newForwarder(driver, transport));

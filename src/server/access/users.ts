@@ -99,15 +99,20 @@ export class Users {
   readonly denialLogger: DenialLogger = new DenialLogger(systemClock);
   readonly #logins = new LoginQueue(systemClock);
   readonly #passwordHash: string | null;
+  readonly #declaresLogin: boolean;
   readonly #users = new Map<string, User>();
   #engine: UsersEngine | null = null;
-  #notes = { isOpen: true };
   #watcher: UsersWatcher | null = null;
   #deletedAt = 0;
   #changes = 0;
 
-  /** `password`: the initial password of `default`; `null` for none. */
-  constructor(password: string | null, catalogue: Catalogue) {
+  /**
+   * `password`: the initial password of `default`; `null` for none. `declared`: the users of the node's
+   * configuration file.
+   */
+  constructor(password: string | null, catalogue: Catalogue, declared?: ReadonlyMap<string, UserRules>) {
+    const { enabled = true, nopass = true } = declared?.get(DEFAULT_USER) ?? {};
+    this.#declaresLogin = !enabled || !nopass;
     this.catalogue = catalogue;
     this.#passwordHash = password === null ? null : hashOf(utf8Of(password));
     const rules = UserRules.initialDefault(this.#passwordHash);
@@ -115,10 +120,9 @@ export class Users {
     this.#users.set(DEFAULT_USER, this.default);
   }
 
-  /** Follows the users of this node's store from now on. `notes` outlast a restart. */
-  attach(engine: UsersEngine, notes: { isOpen: boolean } = this.#notes): void {
+  /** Follows the users of this node's store from now on. */
+  attach(engine: UsersEngine): void {
     this.#engine = engine;
-    this.#notes = notes;
     this.#deletedAt = engine.store.appliedIndex;
     this.#loadAll();
     engine.events.watch({
@@ -128,7 +132,6 @@ export class Users {
         else this.#load(name);
       },
       restored: () => this.#replaceAll(),
-      caughtUp: () => this.#noteOpen(),
     });
   }
 
@@ -145,14 +148,10 @@ export class Users {
 
   /**
    * Whether {@link open} may be true only because this node has yet to apply the entry that changes
-   * `default`.
+   * `default` as its file declares.
    */
   get isOpenInDoubt(): boolean {
-    return this.#engine?.caughtUp === false && this.open && !this.#notes.isOpen;
-  }
-
-  #noteOpen(): void {
-    if (this.#engine?.caughtUp === true) this.#notes.isOpen = this.open;
+    return this.#engine?.caughtUp === false && this.open && this.#declaresLogin;
   }
 
   /** Whether the log overrides the password of `default` that this node was started with. */
@@ -313,7 +312,6 @@ export class Users {
     if (known === undefined) this.#users.set(name, new User(name, rules, permissions));
     else {
       known.change(rules, permissions);
-      this.#noteOpen();
       this.#watcher?.changed(known);
     }
   }

@@ -11,6 +11,7 @@ import { FakeEngine, OTHER } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import type { RawClient } from '../testing/socket.ts';
 import { until } from '../testing/until.ts';
+import { UserRules } from '../../store/acl/rules.ts';
 import { Users } from '../access/users.ts';
 import { applyEntry } from '../testing/requests.ts';
 
@@ -22,17 +23,19 @@ const ABORTED = '-EXECABORT Transaction discarded because of previous errors.';
 const DOWN = '-CLUSTERDOWN The cluster is down: no leader known';
 
 let engine: FakeEngine;
+const DEFAULT_OFF = new Map([['default', new UserRules()]]);
+
 let users: Users;
 let port: ClientPort;
 let client: RawClient;
 
-async function start(password: string | null = null, notes = { isOpen: true }): Promise<void> {
+async function start(password: string | null = null, declared?: Map<string, UserRules>): Promise<void> {
   engine = new FakeEngine();
   engine.caughtUp = false;
   engine.leading = false;
   engine.leader = OTHER;
-  users = new Users(password, catalogue);
-  users.attach(engine, notes);
+  users = new Users(password, catalogue, declared);
+  users.attach(engine);
   port = await openPort(engine, { users, followerReads: true });
   client = await connectTo(port);
 }
@@ -65,7 +68,7 @@ test('a request to a starting node waits until the node has caught up, and is ch
 test.each(['PING', 'INFO', 'SELECT 0', 'CLUSTER NODES', 'SET a 1'])(
   '%s gets no reply without a login before a node knows whether one is needed',
   async (request) => {
-    await start(null, { isOpen: false });
+    await start(null, DEFAULT_OFF);
     client.request(request);
     vi.advanceTimersByTime(LEADER_WAIT_MS - 1);
     await until(() => port.statistics.commands === 1);
@@ -76,31 +79,20 @@ test.each(['PING', 'INFO', 'SELECT 0', 'CLUSTER NODES', 'SET a 1'])(
 );
 
 test('a client that has connected before the replay of the users is not logged in', async () => {
-  await start(null, { isOpen: false });
+  await start(null, DEFAULT_OFF);
   await until(() => port.connections.size === 1);
   apply('ACL', 'SETUSER', 'default', 'off');
   await client.exchange(['PING', NOAUTH]);
 });
 
 test('a node that cannot find out whether a login is needed rejects all commands', async () => {
-  await start(null, { isOpen: false });
+  await start(null, DEFAULT_OFF);
   vi.advanceTimersByTime(LEADER_WAIT_MS);
   await client.exchange(['AUTH default any', LOADING], ['HELLO 3', LOADING], ['PING', LOADING]);
   engine.catchUp();
   await client.exchange(['PING', '+PONG']);
   client.request('HELLO 3');
   await client.through('proto');
-});
-
-test('a node notes for its next start whether a login is needed, but only by the current users', async () => {
-  const notes = { isOpen: false };
-  await start(null, notes);
-  apply('ACL', 'SETUSER', 'default', 'on');
-  expect(notes.isOpen).toBe(false);
-  engine.catchUp();
-  expect(notes.isOpen).toBe(true);
-  apply('ACL', 'SETUSER', 'default', 'off');
-  expect(notes.isOpen).toBe(false);
 });
 
 test('a waiting request gets its reply as soon as the node has caught up', async () => {

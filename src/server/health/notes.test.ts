@@ -17,14 +17,12 @@ test('the latest values survive a restart, except for the addresses of former me
   expect([notes.clientAddress(n1), notes.beginsAt]).toEqual([null, null]);
   notes.beginsAt = 5;
   notes.agreedCapacity = 100;
-  expect(notes.isOpen).toBe(false);
-  notes.isOpen = true;
   notes.noteClientAddress(n1, { host: 'a', port: 1 }, [n1, n2]);
   notes.noteClientAddress(n2, { host: 'b', port: 2 }, [n1, n2]);
   await notes.saved();
   const second = await Notes.open(directory);
   expect([second.clientAddress(n1), second.beginsAt]).toEqual([{ host: 'a', port: 1 }, 5]);
-  expect([second.watchedUntil, second.isOpen]).toEqual([0, true]);
+  expect(second.watchedUntil).toBe(0);
   second.noteWatchedUntil(7);
   expect(second.agreedCapacity).toBe(100);
   second.beginsAt = null;

@@ -1,9 +1,8 @@
 /**
  * Hints that a node persists next to its log: the other members' client addresses, so that it can report them
  * before it has reconnected; a new cluster's initial version, until that is in the log; the agreed capacity;
- * whether the cluster has had a watcher; whether its clients need a login; and whether its archive has
- * diverged. No acknowledged write depends on this file. A missing or corrupt file counts as empty, and write
- * errors are ignored.
+ * whether the cluster has had a watcher; and whether its archive has diverged. No acknowledged write depends
+ * on this file. A missing or corrupt file counts as empty, and write errors are ignored.
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,7 +19,6 @@ interface Content {
   readonly agreedCapacity: number;
   readonly watchedUntil: number | undefined;
   readonly divergedBackup?: string | undefined;
-  readonly isOpen?: boolean;
 }
 
 export class Notes {
@@ -30,14 +28,13 @@ export class Notes {
   #agreedCapacity: number;
   #watchedUntil: number | undefined;
   #divergedBackup: string | undefined;
-  #isOpen: boolean;
   /** The latest write. At most one write is queued after the one in progress. */
   #writing: Promise<void> = Promise.resolve();
   #isWriteQueued = false;
 
   private constructor(
     directory: string,
-    { clients, beginsAt, agreedCapacity, watchedUntil, divergedBackup, isOpen = false }: Content,
+    { clients, beginsAt, agreedCapacity, watchedUntil, divergedBackup }: Content,
   ) {
     this.#path = join(directory, FILE);
     this.#clients = new Map(Object.entries(clients));
@@ -45,7 +42,6 @@ export class Notes {
     this.#agreedCapacity = agreedCapacity;
     this.#watchedUntil = watchedUntil;
     this.#divergedBackup = divergedBackup;
-    this.#isOpen = isOpen;
   }
 
   static async open(directory: string): Promise<Notes> {
@@ -114,17 +110,6 @@ export class Notes {
     this.#write();
   }
 
-  /** Whether clients needed no login when this node last knew the users. False if it never has. */
-  get isOpen(): boolean {
-    return this.#isOpen;
-  }
-
-  set isOpen(isOpen: boolean) {
-    if (isOpen === this.#isOpen) return;
-    this.#isOpen = isOpen;
-    this.#write();
-  }
-
   /** Resolves when all pending writes have finished or failed. */
   saved(): Promise<void> {
     return this.#writing;
@@ -141,7 +126,6 @@ export class Notes {
         agreedCapacity: this.#agreedCapacity,
         watchedUntil: this.#watchedUntil ?? 0,
         divergedBackup: this.#divergedBackup,
-        isOpen: this.#isOpen,
       };
       try {
         await writeFile(`${this.#path}.tmp`, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
@@ -162,7 +146,6 @@ function contentOf(text: string): Content {
       beginsAt,
       agreedCapacity,
       isWatched,
-      isOpen,
       divergedBackup,
       watchedUntil = isWatched === false ? 0 : null,
     } = JSON.parse(text) as Record<string, unknown>;
@@ -178,7 +161,6 @@ function contentOf(text: string): Content {
       agreedCapacity: typeof agreedCapacity === 'number' ? agreedCapacity : 0,
       watchedUntil: typeof watchedUntil === 'number' ? watchedUntil : undefined,
       divergedBackup: typeof divergedBackup === 'string' ? divergedBackup : undefined,
-      isOpen: isOpen === true,
     };
   } catch {
     return { clients: {}, beginsAt: null, agreedCapacity: 0, watchedUntil: undefined };
