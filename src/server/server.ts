@@ -39,9 +39,11 @@ import {
   REPLICA_COUNT_RPC,
   respondWithReplicaCount,
 } from './routing/replica-count.ts';
+import { encodeNamedClients, NAMED_CLIENTS_RPC, RemoteClients } from './routing/remote-clients.ts';
 import { Router } from './routing/router.ts';
 import { replicateScriptUses } from './routing/script-uses.ts';
 import { ClientMemory } from './client-memory.ts';
+import { randomFirstClientId } from './clients/client-ids.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { drain } from './drain.ts';
 import { systemClock } from './clock.ts';
@@ -101,6 +103,7 @@ import { RpcTransport } from './shards/send.ts';
 import { Shards } from './shards/shards.ts';
 import { preloadValidation } from './validation.ts';
 import { transactionStatusOf } from './shards/admin/transaction-status.ts';
+import { namedClientsOf } from './commands/client-list.ts';
 import { catalogue } from './commands/table.ts';
 import { Users } from './access/users.ts';
 import { addGate } from './http/gate.ts';
@@ -618,6 +621,9 @@ class Server {
     transport.serve(this.#http, REPLICA_COUNT_RPC, REPLICA_COUNT_BYTES_MAX, async (rpc) =>
       respondWithReplicaCount(this.#memberDriver(), rpc),
     );
+    transport.serve(this.#http, NAMED_CLIENTS_RPC, 1, async () =>
+      encodeNamedClients(this.#port === null ? [] : namedClientsOf(this.#port)),
+    );
     let waits: LeaderWaits | undefined;
     transport.serve(
       this.#http,
@@ -871,6 +877,12 @@ class Server {
       countReplicas: (index) =>
         countReplicas(engine, (to, rpc, signal) => transport.ask(to, REPLICA_COUNT_RPC, rpc, signal), index),
       countPeers: countPeersOf(engine, transport, shards),
+      remoteClients: new RemoteClients({
+        clock: systemClock,
+        members: () => engine.replication().members,
+        ask: (to, rpc, signal) => transport.ask(to, NAMED_CLIENTS_RPC, rpc, signal),
+      }),
+      firstId: randomFirstClientId(),
       shards,
       copies: () => this.#backups.copies,
       proxy: forwardsRequests(this.#config),

@@ -87,6 +87,9 @@ export interface ClientPortOptions {
   readonly lockWaits: LockWaits;
   readonly countReplicas: ClientPort['countReplicas'];
   readonly countPeers: CountPeers;
+  readonly remoteClients?: PortContext['remoteClients'];
+  /** The id of the first connection. Default: 1. */
+  readonly firstId?: number;
   readonly shards?: Shards;
   /** See {@link PortContext.copies}. */
   readonly copies?: PortContext['copies'];
@@ -121,6 +124,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly countReplicas: (index: number) => Promise<number>;
   readonly shards: Shards | null;
   readonly copies: PortContext['copies'];
+  readonly remoteClients: PortContext['remoteClients'];
   readonly subscriptions: Subscriptions = new Subscriptions();
   readonly subscriberCounts: SubscriberCounts;
   readonly tracking: Tracking;
@@ -142,7 +146,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly #bursts: AcceptBursts;
   /** The bound TLS-only port. */
   #tlsPort: number | null = null;
-  #nextId = 1;
+  #nextId: number;
   /** Connections of another port that count towards this port's limits. */
   #otherConnections = 0;
   #touched: Connection[] = [];
@@ -181,6 +185,8 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.#options = options;
     this.engine = engine;
     this.copies = options.copies ?? (() => null);
+    this.remoteClients = options.remoteClients ?? null;
+    this.#nextId = options.firstId ?? 1;
     this.users = users;
     this.memory = options.memory ?? new ClientMemory();
     this.limits = options.limits ?? new LimitLog(systemClock, options.logger);

@@ -219,7 +219,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   applyOutcome(request: Request, outcome: Outcome): void {
     switch (outcome.kind) {
       case 'replied':
-        if (outcome.allocatedBytes > 0) this.#countAllocated(outcome.allocatedBytes);
+        if (outcome.allocatedBytes > 0) this.countAllocated(outcome.allocatedBytes);
         break;
       case 'watched':
         this.transaction.watch(outcome.watches, request.database ?? 0);
@@ -576,7 +576,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     return replyBytes + this.pushes.bytes + this.inputBytes + this.queuedBytes;
   }
 
-  #countAllocated(bytes: number): void {
+  countAllocated(bytes: number): void {
     this.writer.markOwn(bytes);
     this.port.memory.count(this);
   }

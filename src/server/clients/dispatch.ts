@@ -10,9 +10,9 @@ import { keySlot } from '../../store/slots/slot.ts';
 import { resolve, writeNamed } from '../commands/table.ts';
 import { isWrite, type Request } from '../engine/request.ts';
 import { ERRORS, errorText, loading } from '../errors.ts';
-import { levelOf } from './consistency.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { worksEarly } from './early.ts';
+import { whenRunnable } from './local-calls.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
 import { awaitsSlot, channelRejection, commandRejection, countUnsupported, isInOtherShard } from './slots.ts';
 import { hasOneKey } from '../../store/slots/footprint.ts';
@@ -282,7 +282,5 @@ function local(connection: DispatchContext, command: LocalCommand, args: readonl
   countUnsupported(connection, command.name, args);
   connection.show(command, args);
   if (queued) return queueForNode(connection, command, args);
-  connection.identity.consistency.whenReached(levelOf(command, args, connection), () =>
-    connection.runLocal(command, args),
-  );
+  whenRunnable(connection, [{ command, args }], () => connection.runLocal(command, args));
 }

@@ -5,7 +5,7 @@ import { ClientWait } from '../abandonment/client-wait.ts';
 import { type DeniedRequest, deniedRequestOf } from '../access/acl-log.ts';
 import { denialText, permittedTo, type Requester } from '../access/permission.ts';
 import type { User } from '../access/users.ts';
-import { describeSession } from '../commands/client.ts';
+import { describeSession } from '../commands/client-list.ts';
 import type { ClientIdentity, Request } from '../engine/request.ts';
 import { Consistency } from './consistency.ts';
 import type { PipelinedConnection } from './pipeline.ts';

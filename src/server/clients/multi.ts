@@ -12,8 +12,8 @@ import { keySlot } from '../../store/slots/slot.ts';
 import { REPLIED } from '../engine/outcome.ts';
 import { isWrite, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
-import { levelOf, strongestOf } from './consistency.ts';
 import type { DispatchContext } from './dispatch-context.ts';
+import { whenRunnable } from './local-calls.ts';
 import { slotRejection } from './slots.ts';
 import { MixedTransaction } from './mixed-transaction.ts';
 import { type NodeCall, watchHeapBytes } from './transaction.ts';
@@ -194,6 +194,5 @@ function execMixed(
     client.reply.array(0);
     client.complete(request, REPLIED);
   };
-  const level = strongestOf(nodeCalls.map(({ command, args }) => levelOf(command, args, connection)));
-  connection.identity.consistency.whenReached(level, run);
+  whenRunnable(connection, nodeCalls, run);
 }

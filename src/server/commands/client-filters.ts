@@ -1,6 +1,7 @@
 /** The filters by which CLIENT LIST and CLIENT KILL choose connections: those of Redis and of Valkey. */
 import { parseInteger } from '../../store/base/integer.ts';
 import { rejectWith, SYNTAX_ERROR } from '../../store/errors.ts';
+import type { ClientFacts } from '../routing/remote-clients.ts';
 import type { ClientConnection, PortContext } from './context.ts';
 
 export const FILTER_USAGE: string =
@@ -8,7 +9,7 @@ export const FILTER_USAGE: string =
   'LADDR <ip:port>|SKIPME <yes/no>|MAXAGE <seconds>|IDLE <seconds>|NAME <name>|FLAGS <flags>|' +
   'LIB-NAME <lib-name>|LIB-VER <lib-ver>|DB <db>|CAPA <capa>|IP <ip>';
 
-type Filter = (connection: ClientConnection) => boolean;
+type Filter = (client: ClientFacts) => boolean;
 type FilterOf = (value: string, port: PortContext) => Filter;
 
 /** Other nodes connect to a different port, so only two of these types occur. */
@@ -25,34 +26,33 @@ function integerOf(name: string, text: string): number {
   return Number(parseInteger(text) ?? rejectWith(`ERR ${name} is not an integer or out of range`));
 }
 
-function olderThan(name: string, field: 'connectedAt' | 'activeAt'): FilterOf {
-  return (value, port) => {
+function olderThan(name: string, field: 'ageMs' | 'idleMs'): FilterOf {
+  return (value) => {
     const seconds = integerOf(name, value);
     if (seconds < 1) rejectWith(`ERR ${name} should be greater than 0`);
-    const latest = port.monotonic() - 1000 * seconds;
-    return (each) => each[field] <= latest;
+    return (each) => each[field] >= 1000 * seconds;
   };
 }
 
 /** Filters with one value. */
 const FILTERS: ReadonlyMap<string, FilterOf> = new Map(
   Object.entries<FilterOf>({
-    addr: (value) => (each) => each.remoteAddress === value,
+    addr: (value) => (each) => each.address === value,
     laddr: (value) => (each) => each.localAddress === value,
-    ip: (value) => (each) => each.remoteAddress.replaceAll(/^\[?(::ffff:)?|\]?:\d+$/g, '') === value,
+    ip: (value) => (each) => each.address.replaceAll(/^\[?(::ffff:)?|\]?:\d+$/g, '') === value,
     name: (value) => (each) => value !== '' && each.name === value,
     'lib-name': (value) => (each) => value !== '' && each.libraryName === value,
     'lib-ver': (value) => (each) => value !== '' && each.libraryVersion === value,
-    maxage: olderThan('maxage', 'connectedAt'),
-    idle: olderThan('idle', 'activeAt'),
+    maxage: olderThan('maxage', 'ageMs'),
+    idle: olderThan('idle', 'idleMs'),
     type(value) {
       const type = value.toLowerCase();
       if (!TYPES.has(type)) rejectWith(`ERR Unknown client type '${value}'`);
-      return (each) => (each.subscriptionCount > 0 ? 'pubsub' : 'normal') === type;
+      return (each) => (each.flags.includes('P') ? 'pubsub' : 'normal') === type;
     },
     user(value, { users }) {
       if (users.get(value) === undefined) rejectWith(`ERR No such user '${value}'`);
-      return (each) => each.userName === value;
+      return (each) => each.user === value;
     },
     db(value, { engine: { databases } }) {
       const database = integerOf('DB', value);
@@ -64,11 +64,11 @@ const FILTERS: ReadonlyMap<string, FilterOf> = new Map(
       if (/[^OSMPxbtRBdcuAUreTIiEN]/.test(value))
         rejectWith(`ERR Unknown flags found in the provided filter: ${value}`);
       const flags = [...new Set(value)];
-      return (each) => flags.every((flag) => flagsOf(each).includes(flag));
+      return (each) => flags.every((flag) => each.flags.includes(flag));
     },
     capa(value) {
       if (/[^r]/.test(value)) rejectWith(`ERR Unknown capa found in the provided filter: ${value}`);
-      return (each) => value === '' || redirectable.has(each);
+      return (each) => value === '' || each.isRedirectable;
     },
   }),
 );
@@ -80,12 +80,18 @@ export function isFilter(word: string): boolean {
   return name === 'skipme' || name === 'id' || FILTERS.has(name);
 }
 
-/** Returns the connections that pass all filters among `args`. `skipMe`: the default of SKIPME. */
+/** Returns the connections of this node that pass {@link filterOf}. */
 export function matching(
   asking: ClientConnection,
   args: readonly string[],
   skipMe: boolean,
 ): ClientConnection[] {
+  const passes = filterOf(asking, args, skipMe);
+  return [...asking.port.connections.values()].filter((each) => passes(factsOf(each)));
+}
+
+/** Combines all filters among `args`. `skipMe`: the default of SKIPME. */
+export function filterOf(asking: ClientConnection, args: readonly string[], skipMe: boolean): Filter {
   const filters: Filter[] = [];
   let skips = skipMe;
   for (let at = 2; at < args.length; ) {
@@ -105,8 +111,26 @@ export function matching(
     } else filter = (FILTERS.get(name) ?? rejectWith(SYNTAX_ERROR))(value, asking.port);
     filters.push(name === word ? filter : (each) => !filter(each));
   }
-  if (skips) filters.push((each) => each !== asking);
-  return [...asking.port.connections.values()].filter((each) => filters.every((filter) => filter(each)));
+  if (skips) filters.push((each) => each.id !== asking.id);
+  return (each) => filters.every((filter) => filter(each));
+}
+
+export function factsOf(connection: ClientConnection): ClientFacts {
+  const now = connection.port.monotonic();
+  return {
+    id: connection.id,
+    address: connection.remoteAddress,
+    localAddress: connection.localAddress,
+    name: connection.name,
+    libraryName: connection.libraryName,
+    libraryVersion: connection.libraryVersion,
+    user: connection.userName,
+    database: connection.database,
+    flags: flagsOf(connection),
+    ageMs: Math.floor(now - connection.connectedAt),
+    idleMs: Math.floor(now - connection.activeAt),
+    isRedirectable: redirectable.has(connection),
+  };
 }
 
 function idOf(text: string): number {

@@ -1,6 +1,6 @@
 /**
- * CLIENT: lists and configures the connections of this node, and closes, pauses or unblocks them. All of this
- * affects only the client port of one node; nothing is replicated.
+ * CLIENT: configures the connections of this node, and closes, pauses or unblocks them. All of this affects
+ * only the client port of one node; nothing is replicated. CLIENT LIST is in `client-list.ts`.
  */
 import { setImmediate as endOfTurn } from 'node:timers/promises';
 import { NOT_AN_INTEGER, SYNTAX_ERROR, rejectWith } from '../../store/errors.ts';
@@ -10,9 +10,10 @@ import type { ReplyWriter } from '../../store/reply.ts';
 import { type Ending, TIMED_OUT, UNBLOCKED } from '../engine/blocking/blocked-clients.ts';
 import { wrongSubcommand } from '../errors.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
-import { redirectOf, trackingSubcommands } from './client-tracking.ts';
+import { trackingSubcommands } from './client-tracking.ts';
 import { container, withDefaults } from './container.ts';
-import { announce, FILTER_USAGE, flagsOf, matching, isFilter } from './client-filters.ts';
+import { announce, FILTER_USAGE, matching } from './client-filters.ts';
+import { describeSession, listClients, prefetchClients } from './client-list.ts';
 import { needMemory } from './need-memory.ts';
 import { notApplicableClientSubcommands } from './not-applicable.ts';
 
@@ -91,10 +92,12 @@ export const clientCommands: readonly LocalCommand[] = [
           arity: -2,
           summary:
             'Lists the connections that match all given filters, one per line; NOT- before a filter negates it.',
-          differs: `${ONE_NODE} Fields for buffers that do not exist here are 0.`,
+          differs:
+            'Covers this node, and with --cluster-enabled no also the [named clients of its shard](../guides/clients.md#listing-clients). Fields for buffers that do not exist here are 0.',
           since: '2.4.0',
           complexity: 'O(n) in the connections',
-          run: list,
+          prefetch: prefetchClients,
+          run: listClients,
         },
         {
           name: 'info',
@@ -327,69 +330,4 @@ function end(victim: ClientConnection, asking: ClientConnection): void {
   asking.port.endSubscriptions(victim);
   if (victim === asking) victim.quit();
   else victim.destroy();
-}
-
-// --- CLIENT LIST -------------------------------------------------------------------------------------------
-
-function list(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
-  const { connections } = connection.port;
-  const option = (args[2] ?? '').toLowerCase();
-  let chosen: ClientConnection[] = [];
-  // With only an ID filter, connections are listed in the order of the given ids, as in Redis.
-  if (option === 'id' && args.length > 3 && !args.some((arg, at) => at > 3 && isFilter(arg))) {
-    for (const text of args.slice(3)) {
-      const id = parseInteger(text);
-      if (id === undefined) rejectWith('ERR Invalid client ID');
-      const found = connections.get(Number(id));
-      if (found !== undefined) chosen.push(found);
-    }
-  } else chosen = matching(connection, args, false);
-  reply.verbatim('txt', chosen.map((each) => `${describeSession(each)}\n`).join(''));
-}
-
-/**
- * Describes a connection in one line, with all of Redis's fields in its order: some tools count them. Fields
- * that mean nothing here are 0 or -1: there are no preallocated buffers, and no descriptors to report.
- */
-export function describeSession(connection: ClientConnection): string {
-  const now = connection.port.monotonic();
-  const { inputBytes, outputBytes, queuedBytes } = connection;
-  const fields: [string, string | number][] = [
-    ['id', connection.id],
-    ['addr', connection.remoteAddress],
-    ['laddr', connection.localAddress],
-    ['fd', -1],
-    ['name', connection.name],
-    ['age', Math.floor((now - connection.connectedAt) / 1000)],
-    ['idle', Math.floor((now - connection.activeAt) / 1000)],
-    ['flags', flagsOf(connection)],
-    ['db', connection.database],
-    ['sub', connection.subscribed.channels.size],
-    ['psub', connection.subscribed.patterns.size],
-    ['ssub', connection.subscribed.shards.size],
-    ['multi', connection.queuedCommands],
-    ['watch', connection.watchedKeys],
-    ['qbuf', inputBytes],
-    ['qbuf-free', 0],
-    ['argv-mem', 0],
-    ['multi-mem', queuedBytes],
-    ['rbs', 0],
-    ['rbp', 0],
-    ['obl', 0],
-    ['oll', outputBytes === 0 ? 0 : 1],
-    ['omem', outputBytes],
-    ['tot-mem', inputBytes + queuedBytes + outputBytes],
-    ['events', outputBytes === 0 ? 'r' : 'rw'],
-    ['cmd', connection.lastCommand],
-    ['user', connection.userName],
-    ['redir', redirectOf(connection)],
-    ['resp', connection.protocol],
-    ['lib-name', connection.libraryName],
-    ['lib-ver', connection.libraryVersion],
-    ['io-thread', 0],
-    ['tot-net-in', connection.receivedBytes],
-    ['tot-net-out', connection.replyBytes],
-    ['tot-cmds', connection.commandCount],
-  ];
-  return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }

@@ -17,6 +17,7 @@ import type { Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import type { Tracker, Tracking } from '../pubsub/tracking.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
 import type { Interruptions } from '../abandonment/interruptions.ts';
+import type { RemoteClients } from '../routing/remote-clients.ts';
 import type { Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';
@@ -26,7 +27,7 @@ import type { LimitLog } from '../activity/limit-log.ts';
 export interface ClientConnection extends Subscriber {
   /** The selected database. */
   readonly database: number;
-  /** Unique for the lifetime of the process. */
+  /** Unique among the processes of all nodes: see `clients/client-ids.ts`. */
   readonly id: number;
   readonly port: PortContext;
   protocol: 2 | 3;
@@ -79,6 +80,8 @@ export interface ClientConnection extends Subscriber {
   readonly blocked: boolean;
   /** Returns the error if there is no memory for `bytes` of further state, which `what` names. */
   stateRejection(bytes: number, what: string): string | null;
+  /** Counts the strings of the last reply as this client's memory, because the store does not have them. */
+  countAllocated(bytes: number): void;
   /** Ends the wait for a key or for replicas. Returns false if there is none. */
   unblock(ending: Ending): boolean;
   readonly keyWait: { whenEnded(): Promise<boolean> | null };
@@ -162,6 +165,7 @@ export interface PortContext {
   /** Client-side caching on this node. */
   readonly tracking: Tracking;
   readonly connections: ReadonlyMap<number, ClientConnection>;
+  readonly remoteClients: RemoteClients | null;
   readonly totals: { read(): ClientTotals };
   /** The memory that clients make this node hold. */
   readonly memory: ClientMemory;
@@ -260,6 +264,11 @@ export interface LocalCommand extends CommandSpec {
   readonly alone?: true | ((args: readonly string[]) => boolean);
   /** For a write that this node checks before it is logged: returns what is proposed, or the error. */
   readonly proposal?: (users: Users, args: readonly string[]) => Call | string;
+  /**
+   * Fetches from other nodes what `run` needs, and resolves to the bytes that this may add to the reply.
+   * Never rejects. Returns null if there is nothing to fetch.
+   */
+  readonly prefetch?: (port: PortContext, args: readonly string[]) => Promise<number> | null;
   readonly run: (connection: ClientConnection, args: readonly string[], reply: ReplyWriter) => void;
 }
 

@@ -27,7 +27,11 @@ export const LOCAL_COMMANDS: readonly string[] = [
 type Caller = Pick<ClientConnection, 'userName' | 'secure' | 'localAddress'>;
 
 /** The user's permissions must already have been checked. */
-export function runLocal(port: PortContext, caller: Caller, args: readonly string[]): JsonReply {
+export async function runLocal(
+  port: PortContext,
+  caller: Caller,
+  args: readonly string[],
+): Promise<JsonReply> {
   const reply = new JsonReply();
   const command = resolve(args);
   if (typeof command === 'string') reply.error(command);
@@ -35,7 +39,8 @@ export function runLocal(port: PortContext, caller: Caller, args: readonly strin
     reply.error(`ERR '${command.name}' is not run here; send it to POST /v1/command`);
   else {
     port.engine.activity.counts(command);
-    const connection = { ...caller, port, protocol: 3 } as ClientConnection;
+    await command.prefetch?.(port, args);
+    const connection = { ...caller, port, protocol: 3, countAllocated: (_bytes) => {} } as ClientConnection;
     const rejection = rejectionOf(() => command.run(connection, args, reply));
     if (rejection !== null) reply.error(rejection);
   }

@@ -186,13 +186,13 @@ function largest(caller: Caller & Running, turns: Turns): Promise<Views['largest
   return largestKeys(turns, store, caller.database, from, driver.now(), (key) => denial(key) === null);
 }
 
-function local(caller: Caller & Running): Responses['local'] {
+async function local(caller: Caller & Running): Promise<Responses['local']> {
   const { body, socket, protocol } = caller.request;
   const { args } = body as { args: string[] };
   demand(caller, args);
   const localAddress = `${socket.localAddress}:${socket.localPort}`;
   const from = { userName: caller.user.name, secure: protocol === 'https', localAddress };
-  const { failure, result = null } = runLocal(caller.port, from, args);
+  const { failure, result = null } = await runLocal(caller.port, from, args);
   if (failure !== null) throw HttpError.of(failure);
   return { result };
 }

@@ -14,6 +14,7 @@ import {
   ioredisOf,
   RECONNECTING,
   emptyInstalled,
+  startInstalled,
   suiteInstalled,
 } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
@@ -257,4 +258,19 @@ test('a queue stops at the data limit, and its jobs finish with more memory', {
   onTestFinished(() => worker.close());
   worker.on('completed', ({ id }) => accepted.delete(id));
   await until('all accepted jobs to finish', () => accepted.size === 0, 3 * TIMEOUT_MS);
+});
+
+test('a dashboard at the new leader finds the workers that have stayed at the old one', async () => {
+  const cluster = await startInstalled();
+  const [leader, successor] = [await cluster.leader(), await cluster.follower()];
+  const worker = new Worker('mail', async () => 'sent', { connection: ioredisOf(leader, RECONNECTING) });
+  onTestFinished(() => worker.close(true));
+  await worker.waitUntilReady();
+  await ioredisOf(leader).call('FAILOVER', 'TO', '127.0.0.1', successor.port);
+  await until('the transfer', async () => (await cluster.leader()) === successor);
+  const queue = new Queue('mail', { connection: ioredisOf(successor, RECONNECTING) });
+  onTestFinished(() => queue.close());
+  const job = await queue.add('letter', {});
+  await until('the job to be completed', () => job.isCompleted());
+  expect(await queue.getWorkers()).toMatchObject([{ name: 'mail', laddr: `127.0.0.1:${leader.port}` }]);
 });
