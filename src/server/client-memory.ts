@@ -21,7 +21,8 @@
  * that holds most does not count in this, because one reply alone may be longer than the limit.
  *
  * Replies that a leader holds for proxies may first borrow two thirds of the unused capacity, and the replies
- * to writes are the last to be dropped.
+ * to writes are the last to be dropped. Those of a proxy that has fallen silent are *set aside*: nobody waits
+ * or is closed because of them. The proxy may return, so they are kept until the hard limit is reached.
  */
 import { ERRORS, errorText } from './errors.ts';
 import { bufferPool } from './buffer-pool.ts';
@@ -123,6 +124,9 @@ export class ClientMemory {
   #reservedBytes = 0;
   #fetchingBytes = 0;
   readonly #holders = new Map<MemoryHolder, Movement>();
+  /** The clients that are set aside, with their bytes, and the sum of those. They are in no account. */
+  readonly #aside = new Map<MemoryHolder, number>();
+  #asideBytes = 0;
   readonly #waiting = new Set<Reader>();
   /** The three accounts: buffers, state, and accepted requests. */
   #bytes = 0;
@@ -326,12 +330,33 @@ export class ClientMemory {
 
   /** Call when a client may hold more or less than before. */
   count(client: MemoryHolder): void {
+    if (this.#aside.size > 0) this.#removeFromAside(client);
     const before = client.countedBytes;
     const held = client.heldBytes;
     if (held === before || (before === 0 && held < LITTLE_BYTES)) return;
     this.#recount(client, held);
     this.#recheckAt = Math.min(this.#recheckAt, this.#nextRecheck);
-    if (this.#bytes > this.#recheckAt) this.#enforceLimit();
+    if (this.#bytes + this.#asideBytes > this.#recheckAt) this.#enforceLimit();
+    this.#serveWaiting();
+  }
+
+  /** Sets a client aside until the next call of {@link count}. It has to be one that may borrow. */
+  setAside(client: MemoryHolder): void {
+    if (this.#aside.has(client)) return;
+    // The store may replace the shared strings meanwhile.
+    const bytes = client.heldBytes + client.sharedBytes;
+    this.#aside.set(client, bytes);
+    this.#asideBytes += bytes;
+    this.#recount(client, 0);
+    this.#serveWaiting();
+  }
+
+  #removeFromAside(client: MemoryHolder): void {
+    this.#asideBytes -= this.#aside.get(client) ?? 0;
+    this.#aside.delete(client);
+  }
+
+  #serveWaiting(): void {
     if (this.#waiting.size > 0 && this.#canAdmitRead(false)) this.#retryReads(false);
     if (this.#hasQueue) this.#grantReservations(false);
   }
@@ -341,7 +366,7 @@ export class ClientMemory {
     this.#enforceLimit();
     this.#retryReads(true);
     this.#grantReservations(true);
-    bufferPool.trim(Math.max(0, 2 * this.max - this.#bytes));
+    bufferPool.trim(Math.max(0, 2 * this.max - this.#bytes - this.#asideBytes));
   }
 
   /** Rejects requests and closes clients when all together hold too much. */
@@ -359,6 +384,7 @@ export class ClientMemory {
     this.#oversized = clients.find(
       ({ bytes, heldMs }) => bytes > 2 * this.max && heldMs >= OVERSIZED_WAIT_MS,
     )?.client;
+    if (this.#aside.size > 0) this.#evictAside(all);
     if (all > this.max) {
       // Clients with a longer `stallMs` have more to lose, so they go last.
       clients.sort(
@@ -366,8 +392,7 @@ export class ClientMemory {
           stallMsOf(a.client) - stallMsOf(b.client) ||
           b.bytes * (b.stalledMs + 1) - a.bytes * (a.stalledMs + 1),
       );
-      const hardLimit =
-        2 * this.max + this.#largest + Math.min(this.#borrowingBytes, REQUEST_SHARE * this.#spare);
+      const hardLimit = this.#hardLimit(this.#largest, this.#borrowingBytes);
       for (const { client, bytes, stalledMs } of clients) {
         const isStalled = stalledMs >= stallMsOf(client);
         if (all <= (isStalled ? this.max : hardLimit)) continue;
@@ -376,12 +401,7 @@ export class ClientMemory {
           all -= bytes - client.countedBytes;
           continue;
         }
-        this.evicted += 1;
-        client.evict(
-          `closed: the node holds ${bytes} bytes of ${client.holds}, and ${all} bytes for all clients together; ` +
-            `maxmemory-clients is ${this.max}, and grows with --memory`,
-        );
-        this.#recount(client, 0);
+        this.#evict(client, bytes, all);
         all -= bytes;
       }
     }
@@ -389,8 +409,33 @@ export class ClientMemory {
     this.#isEnforcing = false;
   }
 
+  #hardLimit(largest: number, borrowingBytes: number): number {
+    return 2 * this.max + largest + Math.min(borrowingBytes, REQUEST_SHARE * this.#spare);
+  }
+
+  /** Closes clients that are set aside until they fit beside the bytes of the others. */
+  #evictAside(otherBytes: number): void {
+    const clients = [...this.#aside].sort(([a], [b]) => stallMsOf(a) - stallMsOf(b));
+    const largest = clients.reduce((most, [, bytes]) => Math.max(most, bytes), this.#largest);
+    for (const [client, bytes] of clients) {
+      const all = otherBytes + this.#asideBytes;
+      if (all <= this.#hardLimit(largest, this.#borrowingBytes + this.#asideBytes)) return;
+      this.#evict(client, bytes, all);
+    }
+  }
+
+  #evict(client: MemoryHolder, bytes: number, all: number): void {
+    this.evicted += 1;
+    client.evict(
+      `closed: the node holds ${bytes} bytes of ${client.holds}, and ${all} bytes for all clients together; ` +
+        `maxmemory-clients is ${this.max}, and grows with --memory`,
+    );
+    this.#removeFromAside(client);
+    this.#recount(client, 0);
+  }
+
   get #nextRecheck(): number {
-    return Math.max(2 * this.max, this.#bytes + RECHECK_SHARE * this.max);
+    return Math.max(2 * this.max, this.#bytes + this.#asideBytes + RECHECK_SHARE * this.max);
   }
 
   #measure(

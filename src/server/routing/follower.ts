@@ -130,8 +130,8 @@ export class Forwarder implements GroupRoute {
   readonly #groups = new Map<RequestGroup, QueuedGroup>();
   readonly #levels: readonly Level[];
   readonly #inFlight = new Set<InFlightRpc>();
-  /** The groups whose outcomes wait until this node has applied the state of that leader. */
-  readonly #held = new Map<QueuedGroup, NodeId>();
+  /** The groups whose outcomes wait until this node has applied the leader's state. */
+  readonly #held = new Map<QueuedGroup, ReplyFetcher | null>();
   readonly #fetchers = new Set<ReplyFetcher>();
   readonly #assembling = { last: Promise.resolve() };
   readonly #pending = { bytes: 0 };
@@ -350,28 +350,33 @@ export class Forwarder implements GroupRoute {
     let retriesLater = false;
     const rest = outcomes.values();
     for (const queued of groups) {
-      if (queued.receive(rest, rpc.notice) && !this.#stopped) this.#hold(queued, leader);
-      else if (!this.#startFetching(queued, leader) && this.#settle(queued, hasExpired)) retriesLater = true;
+      const isHeld = queued.receive(rest, rpc.notice) && !this.#stopped;
+      // The fetcher of a held group tells the leader that the replies are still wanted.
+      const fetcher = this.#newFetcher(queued, leader);
+      if (isHeld) this.#hold(queued, fetcher);
+      else if (fetcher !== null) this.#fetch(queued, fetcher);
+      else if (this.#settle(queued, hasExpired)) retriesLater = true;
     }
     if (retriesLater) this.#checkLater();
     else this.#flushSoon();
   }
 
-  #hold(queued: QueuedGroup, leader: NodeId): void {
-    this.#held.set(queued, leader);
+  #hold(queued: QueuedGroup, fetcher: ReplyFetcher | null): void {
+    this.#held.set(queued, fetcher);
     queued.observer?.whenApplied(() => this.#release(queued));
   }
 
   #release(queued: QueuedGroup): void {
-    const leader = this.#held.get(queued);
+    const fetcher = this.#held.get(queued);
     this.#held.delete(queued);
-    if (leader !== undefined && !this.#startFetching(queued, leader)) this.#settleAlone(queued);
+    if (fetcher === null) this.#settleAlone(queued);
+    else if (fetcher !== undefined) this.#fetch(queued, fetcher);
   }
 
-  /** If the group has streamed replies, returns true, and settles it when they are delivered. */
-  #startFetching(queued: QueuedGroup, leader: NodeId): boolean {
+  /** Returns null unless the group has streamed replies. */
+  #newFetcher(queued: QueuedGroup, leader: NodeId): ReplyFetcher | null {
     const replies = queued.streamedReplies;
-    if (replies === null) return false;
+    if (replies === null) return null;
     const { clock, ask, target } = this.#options;
     const fetcher = new ReplyFetcher(replies, {
       clock,
@@ -381,12 +386,16 @@ export class Forwarder implements GroupRoute {
     });
     this.#fetchers.add(fetcher);
     if (this.#stopped) fetcher.close();
+    return fetcher;
+  }
+
+  /** Settles the group when its replies are delivered. */
+  #fetch(queued: QueuedGroup, fetcher: ReplyFetcher): void {
     void queued.fetchReplies(fetcher).then(() => {
       this.#fetchers.delete(fetcher);
       fetcher.close();
       this.#settleAlone(queued);
     });
-    return true;
   }
 
   #settleAlone(queued: QueuedGroup): void {

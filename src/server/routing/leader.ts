@@ -142,7 +142,10 @@ export async function runForwarded(
   await rpc.all.promise;
   if (rpc.lacksMemory && rpc.bytes === 0) await streams?.delayRetry();
   if (streams !== null) streams.runningRpcs--;
-  if (isAbandoned?.() === true) for (const { stream } of pipelines) stream?.close();
+  for (const { stream } of pipelines) {
+    if (isAbandoned?.() === true) stream?.close();
+    else stream?.keep(false);
+  }
   const notice = hasNotice ? { term: engine.term, index: engine.store.appliedIndex } : null;
   return encodeOutcomes(
     clients.map((client) => client.outcome),

@@ -15,12 +15,10 @@ import type { Clock } from '../clock.ts';
 import type { ReplySink } from '../engine/request.ts';
 import type { StreamedReply } from './codec.ts';
 import { BUFFERED_REPLY_BYTES_MAX } from './leader.ts';
-import { encodeStreamRequest, REPLY_CHUNK_BYTES, STREAM_ACTION } from './reply-streams.ts';
+import { encodeStreamRequest, REPLY_CHUNK_BYTES, STREAM_ACTION, STREAM_KEEP_MS } from './reply-streams.ts';
 
 /** Size limit for a reply that is assembled. It exceeds the limit of a JSON response. */
 export const ASSEMBLED_BYTES_MAX: number = Math.max(BUFFERED_REPLY_BYTES_MAX, Math.floor(heapBytes() / 4));
-/** How often the leader is told whether the client reads, and a waiting fetch looks for memory. */
-const CHECK_MS = 1000;
 /** If a chunk takes longer, the memory for the later chunks is released, and reserved again afterwards. */
 const RESERVATION_MS = 1000;
 const TIMEOUT_MS = 30_000;
@@ -62,9 +60,10 @@ export class ReplyFetcher {
     this.#options = options;
     this.#stream = replies[0]?.stream ?? 0;
     this.#bytes = replies.reduce((sum, { bytes }) => sum + bytes, 0);
-    this.#cancelKeeping = options.clock.every(CHECK_MS, () => void this.#check());
+    this.#cancelKeeping = options.clock.every(STREAM_KEEP_MS, () => void this.#check());
   }
 
+  /** Lets a waiting fetch look for memory, and tells the leader whether the client reads. */
   async #check(): Promise<void> {
     this.#sink?.wake();
     if (this.#isReporting) return;

@@ -9,13 +9,22 @@ import { DRAIN_STALL_MS } from '../drain.ts';
 import { writeCopiedReply } from '../engine/outcome.ts';
 import type { ReplyFetch } from '../engine/request.ts';
 import { RespWriter } from '../resp/writer.ts';
-import { FakeEngine } from '../testing/engine.ts';
-import { RecordingClient, requestOf } from '../testing/requests.ts';
+import { FakeEngine, OTHER, SELF } from '../testing/engine.ts';
+import { newGroup, RecordingClient, requestOf } from '../testing/requests.ts';
 import { decodeOutcomes, encodeRequests, type ForwardableRequest } from './codec.ts';
+import { Forwarder } from './follower.ts';
 import { runForwarded } from './leader.ts';
 import { PieceEncoder } from './piece-encoder.ts';
 import { ReplyFetcher } from './reply-fetcher.ts';
-import { REPLY_CHUNK_BYTES, ReplyStreams, STREAM_IDLE_MS_MAX, WRITE_STALL_MS } from './reply-streams.ts';
+import {
+  REPLY_CHUNK_BYTES,
+  ReplyStreams,
+  STREAM_IDLE_MS_MAX,
+  STREAM_KEEP_MS,
+  STREAM_SILENCE_MS_MAX,
+  WRITE_STALL_MS,
+} from './reply-streams.ts';
+import { ownShard } from './target.ts';
 
 type Write = (reply: ReplyWriter) => void;
 
@@ -40,7 +49,7 @@ const many: Write = (reply) => {
 };
 
 function setUp(writes: readonly Write[], memory = new ClientMemory()) {
-  vi.useFakeTimers();
+  if (!vi.isFakeTimers()) vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const streams = new ReplyStreams({ clock, memory, onLimit: () => {} });
   const stream = streams.open();
@@ -50,6 +59,7 @@ function setUp(writes: readonly Write[], memory = new ClientMemory()) {
     stream.add(encoder.takePieces(), encoder.length, 0);
     return { stream: stream.id, bytes: encoder.length };
   });
+  stream.keep(false);
   const ask = vi.fn(async (body: Uint8Array) => streams.respond(body));
   const fetcher = new ReplyFetcher(replies, {
     clock,
@@ -91,6 +101,62 @@ test('the leader keeps a stream for as long as the proxy wants it', async () => 
   ask.mockRejectedValue(new Error('cut off'));
   await vi.advanceTimersByTimeAsync(STREAM_IDLE_MS_MAX);
   expect(streams.size).toBe(0);
+});
+
+test('nobody waits for the streams of a silent proxy, which can still fetch them when it returns', async () => {
+  const memory = new ClientMemory(REPLY_CHUNK_BYTES);
+  memory.unusedByData = () => 9 * REPLY_CHUNK_BYTES;
+  const all = Array.from({ length: 4 }, () => setUp([many], memory));
+  const { streams } = all[0]!;
+  await vi.advanceTimersByTimeAsync(2 * STREAM_SILENCE_MS_MAX);
+  const reader = { retryRead: vi.fn(), mayBorrow: true };
+  expect(memory.admits(reader, false)).toBe(false);
+
+  for (const { ask } of all) ask.mockRejectedValue(new Error('cut off'));
+  await vi.advanceTimersByTimeAsync(STREAM_SILENCE_MS_MAX);
+  expect(reader.retryRead).toHaveBeenCalled();
+  expect([streams.hasMemory(), memory.fetchBytesMax]).toEqual([true, memory.max]);
+
+  await vi.advanceTimersByTimeAsync(STREAM_IDLE_MS_MAX / 2);
+  memory.recheck();
+  for (const each of all) each.ask.mockImplementation(async (body) => each.streams.respond(body));
+  await vi.advanceTimersByTimeAsync(STREAM_KEEP_MS);
+  expect(streams.hasMemory()).toBe(false);
+  for (const { fetcher, sink, sizes } of all) expect(await fetcher.pipe(sizes[0]!, sink)).toBe(true);
+});
+
+test('at the hard limit the streams of a silent proxy go first, and its reads before its writes', async () => {
+  const memory = new ClientMemory(1.5 * REPLY_CHUNK_BYTES);
+  const all = [setUp([many], memory), setUp([many], memory)];
+  all[0]!.stream.hasWrites = true;
+  for (const { ask } of all) ask.mockRejectedValue(new Error('cut off'));
+  await vi.advanceTimersByTimeAsync(STREAM_SILENCE_MS_MAX);
+  const kept = (): number[] => all.map(({ streams }) => streams.size);
+  expect(kept()).toEqual([1, 1]);
+  all.push(setUp([many], memory));
+  expect(kept()).toEqual([1, 0, 1]);
+  all.push(setUp([many], memory));
+  expect(kept()).toEqual([0, 0, 1, 1]);
+});
+
+test.for([true, false])('a proxy that is behind keeps its stream if it is alive: %s', async (isAlive) => {
+  const { streams, stream } = setUp([]);
+  stream.close();
+  const [engine, follower, users] = [new FakeEngine(), new FakeEngine(), new Users(null, catalogue)];
+  follower.leaderAddress = () => OTHER;
+  const target = { ...ownShard(SELF.id, follower), format: () => FORMAT_MAX, localEngine: () => null };
+  const ask = async (_to: unknown, body: Uint8Array) =>
+    isAlive || streams.size === 0 ? runForwarded(engine, body, users, { streams }) : new Uint8Array(0);
+  const client = new RecordingClient();
+  const consistency = { onForwarded() {}, onResponse: () => true, whenApplied: vi.fn() };
+  Object.assign(client.identity, { consistency });
+  engine.submit('log', requestOf('SETRANGE text 5000000 x'));
+  new Forwarder({ target, clock, ask }).submit(
+    (client.group = newGroup()).add([requestOf('GETDEL text', client)]),
+  );
+  await vi.waitUntil(() => streams.size === 1);
+  await vi.advanceTimersByTimeAsync(2 * STREAM_IDLE_MS_MAX);
+  expect([consistency.whenApplied.mock.calls.length, streams.size]).toEqual([1, Number(isAlive)]);
 });
 
 test('the leader drops the stream of a client that has gone', async () => {

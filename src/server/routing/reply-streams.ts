@@ -2,7 +2,8 @@
  * The leader's side of replies that are too long for the response to a forwarding RPC. The response has only
  * their sizes. Those of one client form a *reply stream*, which the forwarding node fetches chunk by chunk
  * (`reply-fetcher.ts`). Until then the stream counts in the memory for clients, like the output of a direct
- * connection, and further long reads wait for that memory.
+ * connection, and further long reads wait for that memory. They do not wait for a stream whose node has
+ * stopped asking for it: that node may be dead.
  *
  * ```
  * request  := 255  action:u8  stream  offset       the messages of `codec.ts` never start with 255
@@ -23,7 +24,11 @@ import type { LimitCause, LimitHit } from '../activity/limits.ts';
 
 /** A chunk ends at the first opportunity from this size on. */
 export const REPLY_CHUNK_BYTES: number = 1024 * 1024;
-/** A stream is dropped if the forwarding node has not asked for it for this long. */
+/** How often the forwarding node asks for a stream that it does not fetch. */
+export const STREAM_KEEP_MS = 1000;
+/** A stream that the node has not asked for in this time is set aside: see `client-memory.ts`. */
+export const STREAM_SILENCE_MS_MAX: number = 2.5 * STREAM_KEEP_MS;
+/** After this time it is dropped. */
 export const STREAM_IDLE_MS_MAX = 60_000;
 /** When memory is short, the reply to a write is dropped only if its client reads nothing for this long. */
 export const WRITE_STALL_MS = 60_000;
@@ -141,13 +146,12 @@ export class ReplyStream implements MemoryHolder {
   #bytes = 0;
   #stringBytes = 0;
   #ownStringBytes = 0;
-  #cancelExpiry: () => void;
+  #cancelTimer = (): void => {};
   #isClosed = false;
 
   constructor(options: ReplyStreamOptions, onClose: () => void) {
     this.#options = options;
     this.#onClose = onClose;
-    this.#cancelExpiry = options.clock.after(STREAM_IDLE_MS_MAX, this.close);
   }
 
   get stallMs(): number | undefined {
@@ -179,11 +183,19 @@ export class ReplyStream implements MemoryHolder {
     else this.#options.memory.count(this);
   }
 
+  /** Call when the response names the stream, and whenever the forwarding node asks for it. */
   keep(isActive: boolean): void {
+    if (this.#isClosed) return;
     if (isActive) this.progress++;
-    this.#cancelExpiry();
-    this.#cancelExpiry = this.#options.clock.after(STREAM_IDLE_MS_MAX, this.close);
+    this.#cancelTimer();
+    this.#cancelTimer = this.#options.clock.after(STREAM_SILENCE_MS_MAX, this.#onSilence);
+    this.#options.memory.count(this);
   }
+
+  readonly #onSilence = (): void => {
+    this.#cancelTimer = this.#options.clock.after(STREAM_IDLE_MS_MAX - STREAM_SILENCE_MS_MAX, this.close);
+    this.#options.memory.setAside(this);
+  };
 
   takeChunk(): Uint8Array {
     const taken: Piece[] = [];
@@ -208,7 +220,7 @@ export class ReplyStream implements MemoryHolder {
 
   readonly close = (): void => {
     this.#isClosed = true;
-    this.#cancelExpiry();
+    this.#cancelTimer();
     this.#pieces.length = this.#bytes = this.#stringBytes = 0;
     this.#options.memory.count(this);
     this.#onClose();

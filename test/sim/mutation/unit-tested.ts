@@ -310,4 +310,13 @@ export const UNIT_TESTED: readonly TestedMutation[] = [
     test: 'src/cli/apply/change-plan.test.ts',
     title: 'with data of unknown size',
   },
+  {
+    name: 'silent-proxy',
+    fault: 'the leader drops a popped batch as soon as its proxy pauses',
+    file: 'server/routing/reply-streams.ts',
+    find: 'this.#options.memory.setAside(this);',
+    replace: 'this.close();',
+    test: 'src/server/routing/reply-streams.test.ts',
+    title: 'can still fetch them',
+  },
 ];

@@ -1,13 +1,13 @@
-/** Planned operations do not cut the reply to a pop that its client is still reading. */
+/** Planned operations and pauses do not cut the reply to a pop that its client is still reading. */
 import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { createConnection } from 'node:net';
 import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { DRAIN_STALL_MS } from '../../../src/server/drain.ts';
 import { Cluster, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
-import { call, encode } from '../../support/resp-client.ts';
+import { call, encode, lines, send } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 
 /** Together more than a node's memory for clients, and than the buffers of a socket. */
@@ -50,6 +50,22 @@ test('a leader that stops hands the reply over to the proxy', async () => {
   const reply = await pop(follower);
   expect(await cluster.kill(leader, 'SIGTERM')).toBe(0);
   expect(await countJobs(reply)).toBe(JOBS);
+});
+
+test('the replies for a frozen proxy hold up no long read, and outlast its pause', async () => {
+  const other = (await cluster.followers()).find((node) => node !== follower)!;
+  const replies: Readable[] = [];
+  for (let at = 0; at < 4; at++) {
+    await call(leader, 'COPY', 'jobs', 'spare');
+    replies.push(await pop(follower));
+    await call(leader, 'RENAME', 'spare', 'jobs');
+  }
+  onTestFinished(() => void follower.process?.kill('SIGCONT'));
+  follower.process!.kill('SIGSTOP');
+  const results = await send(other, ...lines('MULTI', 'LRANGE jobs 0 49', 'DEL jobs', 'EXEC'));
+  expect(results.at(-1)).toMatchObject([{ length: 50 }, 1]);
+  follower.process!.kill('SIGCONT');
+  expect(await Promise.all(replies.map(countJobs))).toEqual(replies.map(() => JOBS));
 });
 
 test.for(['leader', 'proxy'])('the reply outlasts the removal of the %s', async (who) => {
