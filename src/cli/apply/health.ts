@@ -129,7 +129,7 @@ export function summaryOf(outcome: Outcome, access: Access): string[] {
         ? `${applied}. The nodes are healthy, but this run could not verify that:`
         : 'This run also could not verify that:',
       unverified,
-      'What to do: run kvorum doctor on the machine of a client; if it has no access either, correct announce or the firewall',
+      'What to do: run kvorum doctor on the machine of a client; if it has no access either, correct announce or the firewall. If it has, allow this machine to reach the client port, directly or with AllowTcpForwarding and PermitOpen of sshd',
     ),
     ...access.notes,
     ...kept.map((text) => `Kept until you pass --prune: ${text}`),

@@ -101,6 +101,7 @@ const CASES: Record<string, readonly Case[]> = {
     ['', '1', 'backups', BACKUPS],
     ['48', '', 'backups', BACKUPS],
     ['', '7; backup-every 1d', 'backups', BACKUPS],
+    ['', '1; backup-to s3://bucket/a/', 'durability backups', 'backup-to s3://bucket/a'],
     ['', '48', '', BACKUPS],
     ['', `1; ${BACKUPS}`, ''],
   ],
@@ -118,7 +119,7 @@ const CASES: Record<string, readonly Case[]> = {
   ],
   heartbeat: [
     ['', '10', 'peers'],
-    ['', '300', ''],
+    ['', '300', 'clients'],
   ],
   'leader-priority': [['', '5', '']],
   memory: [
@@ -180,7 +181,11 @@ const CASES: Record<string, readonly Case[]> = {
     ['', '1', 'clients'],
     ['', '32', ''],
   ],
-  'follower-reads': [['', 'yes', '']],
+  'follower-reads': [
+    ['', 'yes', ''],
+    ['yes', '', 'clients'],
+    ['yes', '', '', 'cluster-enabled no'],
+  ],
   'relaxed-order': [
     ['', 'yes', 'durability'],
     ['yes', '', ''],
@@ -212,7 +217,10 @@ const CASES: Record<string, readonly Case[]> = {
     ['yes', 'no', 'clients'],
     ['', 'yes', ''],
   ],
-  'unknown-outcome': [['', 'disconnect', '']],
+  'unknown-outcome': [
+    ['', 'disconnect', 'clients'],
+    ['', 'disconnect', '', 'cluster-enabled no'],
+  ],
   'log-level': [
     ['', 'warn', 'security'],
     ['', 'debug', ''],
@@ -238,8 +246,8 @@ const CASES: Record<string, readonly Case[]> = {
     ['', 'volatile-lru', 'durability'],
     ['volatile-ttl', 'allkeys-lru', 'durability'],
     ['allkeys-lru', 'allkeys-lfu', ''],
-    ['allkeys-lru', 'volatile-lru', ''],
-    ['volatile-lru', 'noeviction', ''],
+    ['allkeys-lru', 'volatile-lru', 'clients'],
+    ['volatile-lru', 'noeviction', 'clients'],
   ],
   'maxmemory-samples': [['', '10', '']],
   'notify-keyspace-events': [
@@ -252,15 +260,15 @@ const CASES: Record<string, readonly Case[]> = {
   ],
   'request-step-limit': [
     ['', '1000000', 'clients'],
-    ['', '0', ''],
+    ['', '0', 'clients'],
   ],
   'script-compute-limit': [
     ['', '1000000', 'clients'],
-    ['1000000', '0', ''],
+    ['1000000', '0', 'clients'],
   ],
   'script-step-limit': [
     ['', '1000000', 'clients'],
-    ['', '3000000000', ''],
+    ['', '3000000000', 'clients'],
   ],
   'slowlog-log-slower-than': [['', '0', '']],
   'slowlog-max-len': [['', '0', '']],
@@ -356,6 +364,7 @@ describe('users', () => {
       /take away all of its commands and keys and channels.*"-@all resetkeys resetchannels"/,
     ],
     ['', 'user default on >new ~* +@all', /take away all of its channels/],
+    ['', 'user default on >new ~* &* -@dangerous', /take away all of its commands.*"\+@all"/],
     [shop('on >a ~* +@all'), shop('>a ~* +@all'), /shop would turn the user off, because/],
     [shop('on >a ~* +@all'), shop('on reset >a ~* +@all'), /shop would turn the user off/],
     [shop('on >a ~* +@all'), shop('on >a +@all'), /take away all of its keys/],
@@ -379,6 +388,8 @@ describe('users', () => {
     ],
     ['on >a ~cart:* +get', 'on >a %R~cart:* +get', ['the user shop loses the keys cart:*']],
     ['on >a ~cart:* +get', 'on >a ~carts:* +get', ['the user shop loses the keys cart:*']],
+    ['on >a ~app:* +incr', 'on >a %R~* %W~app:* +incr', ['the user shop loses the keys app:*']],
+    ['on >a &a.b.* +@pubsub', 'on >a &a.* +@pubsub', ['the user shop loses the channels a.b.*']],
     ['on >a ~* +get db=1,2', 'on >a ~* +get db=1', ['the user shop loses the databases 2']],
     ['on >a ~* +select', 'on >a ~* +select|1', ['the user shop loses the commands select']],
     ['on >a ~a +get (~b +set)', 'on >a ~a +get', ['the user shop loses the commands set; the keys b']],
@@ -429,7 +440,8 @@ describe('users', () => {
 
   test('a cluster at which nobody can log in is a lockout', () => {
     expect(harmsOf(factsOf('', 'user default off'))).toBe('lockout clients');
-    expect(harmsOf(factsOf('', `user default off; ${shop('on >a')}`))).toBe('clients');
+    expect(harmsOf(factsOf('', `user default off; ${shop('on >a')}`))).toBe('lockout clients');
+    expect(harmsOf(factsOf('', `user default off; ${shop('on >a +get')}`))).toBe('clients');
   });
 
   test('a line is compared with the user in the cluster, not with the old file', () => {

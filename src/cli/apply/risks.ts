@@ -74,7 +74,12 @@ export function risksOf(facts: RiskFacts): Risks {
       ...ofNodes(facts),
       ...ofCluster,
       ...(access.locksOutAll
-        ? [{ harm: isNew ? 'clients' : 'lockout', text: 'nobody can log in afterwards' } as const]
+        ? [
+            {
+              harm: isNew ? 'clients' : 'lockout',
+              text: 'nobody can log in and run commands afterwards',
+            } as const,
+          ]
         : []),
       ...access.losses.map((text) => ({ harm: 'clients', text }) as const),
       ...access.exposures.map((text) => ({ harm: 'security', text }) as const),

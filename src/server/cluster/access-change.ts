@@ -43,8 +43,8 @@ const GRANTS: readonly {
 }[] = [
   {
     noun: 'commands',
-    isIn: ({ commands }) => [...commands.values()].some((rule) => rule.startsWith('+')),
-    mention: /^(?:[+-]|(?:all|no)commands$)/i,
+    isIn: grantsCommands,
+    mention: /^(?:\+|-@all$|(?:all|no)commands$)/i,
     grant: '+@all',
     denial: '-@all',
   },
@@ -86,7 +86,9 @@ export function judgeAccess(
       ? []
       : [...before].flatMap(([name, rules]) => lossOf(name, rules, withoutRemovals.get(name), facts) ?? []),
     exposures: [...after].flatMap(([name, rules]) => exposureOf(name, before.get(name), rules, facts) ?? []),
-    locksOutAll: isChanged && ![...after.values()].some((rules) => canLogIn(rules, facts)),
+    locksOutAll:
+      isChanged &&
+      ![...after.values()].some((rules) => canLogIn(rules, facts) && rules.selectors.some(grantsCommands)),
   };
 }
 
@@ -96,6 +98,10 @@ export function describeOpenUsers(users: UsersByName): string | null {
   return names.length === 0
     ? null
     : `anyone can log in without a password as ${listOf(names, NAMES_SHOWN_MAX)}`;
+}
+
+function grantsCommands({ commands }: Selector): boolean {
+  return [...commands.values()].some((rule) => rule.startsWith('+'));
 }
 
 function canLogIn({ enabled, nopass, passwords }: UserRules, facts: AccessFacts): boolean {

@@ -203,8 +203,9 @@ const WEAK_SECRET = cost(
   ({ after }: ChangeOf<string | null>) => (after ?? '').length < SECRET_CHARS_ADVISED,
 );
 
-function keepsBackupLocation({ allBefore, allAfter }: ChangeOf<unknown>): boolean {
-  return allBefore.backupTo !== null && allBefore.backupTo === allAfter.backupTo;
+/** Also if the location changes, because the new text may name the same one. */
+function hasBackups({ allBefore, allAfter }: ChangeOf<unknown>): boolean {
+  return allBefore.backupTo !== null && allAfter.backupTo !== null;
 }
 
 function backupHistoryMs({ backupKeep, backupEveryMs }: Config): number {
@@ -447,7 +448,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
         'new backups displace the existing ones sooner',
         (change) =>
           isLowered(change) &&
-          keepsBackupLocation(change) &&
+          hasBackups(change) &&
           backupHistoryMs(change.allAfter) < backupHistoryMs(change.allBefore),
       ),
     ],
@@ -463,7 +464,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
         'backups',
         'is lowered',
         'all backups but that number of the newest are deleted, with their log',
-        (change) => isLowered(change) && keepsBackupLocation(change),
+        (change) => isLowered(change) && hasBackups(change),
       ),
     ],
   },
@@ -482,7 +483,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
         'durability',
         'is raised',
         'a restore after the loss of all nodes lacks more writes',
-        (change) => isRaised(change) && keepsBackupLocation(change),
+        (change) => isRaised(change) && hasBackups(change),
       ),
     ],
   },
@@ -498,7 +499,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
         'durability',
         'is turned off',
         'backups to storage that is not mounted raise no alarm',
-        (change) => isTurnedOff(change) && keepsBackupLocation(change),
+        (change) => isTurnedOff(change) && hasBackups(change),
       ),
     ],
   },
@@ -527,7 +528,10 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
     default: '100',
     otherwise: 'the node with the shortest heartbeat starts needless elections',
     read: wholeNumber(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX),
-    costs: [cost('peers', 'is lowered', 'a busy node is taken for a failed one sooner', isLowered)],
+    costs: [
+      cost('peers', 'is lowered', 'a busy node is taken for a failed one sooner', isLowered),
+      cost('clients', 'is raised', 'a failover takes longer', isRaised),
+    ],
   },
   leaderPriority: {
     flag: 'leader-priority',
@@ -767,7 +771,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
       'Run reads on the node that receives them, as after READONLY. Reads stay linearizable: a follower asks the leader how current its data must be.',
     default: 'false',
     read: readSwitch,
-    costs: [],
+    costs: [
+      cost(
+        'clients',
+        'is turned off',
+        'a follower that is no proxy redirects reads',
+        (change) => isTurnedOff(change) && !change.allAfter.proxy,
+      ),
+    ],
   },
   relaxedOrder: {
     flag: 'relaxed-order',
@@ -861,7 +872,13 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
       value: 'disconnect',
     },
     read: oneOf(UNKNOWN_OUTCOMES),
-    costs: [],
+    costs: [
+      cost(
+        'clients',
+        'changes',
+        'a failover gives clients errors, or makes them reconnect and send writes again',
+      ),
+    ],
   },
   logLevel: {
     flag: 'log-level',

@@ -40,18 +40,21 @@ function allowsAny(catalogue: Catalogue, selector: Selector): boolean {
 function missingIn(catalogue: Catalogue, one: Selector, other: Selector): Access {
   const kept = commandsOf(catalogue, other);
   const grantsOf = ({ keys }: Selector): [string, number][] => [...(keys ?? [['*', READ | WRITE]])];
-  const allowsKeys = (pattern: string, permission: number): boolean =>
-    grantsOf(other).some(([wider, granted]) => (granted & permission) !== 0 && covers(wider, pattern));
+  // A command such as INCR needs one pattern that allows both reading and writing.
+  const allowsKeys = (pattern: string, needed: number): boolean =>
+    grantsOf(other).some(([wider, granted]) => (granted & needed) === needed && covers(wider, pattern));
+  // PSUBSCRIBE needs the very same pattern.
+  const allowsChannels = (pattern: string): boolean =>
+    other.channels === null ||
+    [...other.channels].some((wider) =>
+      literalPrefixOf(pattern) === pattern ? covers(wider, pattern) : wider === pattern,
+    );
   return {
     commands: [...commandsOf(catalogue, one)].filter(
       (name) => !kept.has(name) && !kept.has(name.replace(/ .*/s, '')),
     ),
-    keys: grantsOf(one).flatMap(([pattern, granted]) =>
-      [READ, WRITE].every((each) => (granted & each) === 0 || allowsKeys(pattern, each)) ? [] : pattern,
-    ),
-    channels: [...(one.channels ?? ['*'])].filter(
-      (pattern) => ![...(other.channels ?? ['*'])].some((wider) => covers(wider, pattern)),
-    ),
+    keys: grantsOf(one).flatMap(([pattern, granted]) => (allowsKeys(pattern, granted) ? [] : pattern)),
+    channels: [...(one.channels ?? ['*'])].filter((pattern) => !allowsChannels(pattern)),
     databases:
       other.databases === null
         ? []

@@ -180,7 +180,16 @@ function losesEvents({ before, after }: Change): boolean {
   return !flagsOf(before).isSubsetOf(flagsOf(after));
 }
 
-const LOWER_STEP_LIMIT = cost('clients', 'is lowered', 'requests that need more steps fail', isLowered);
+function reversed(change: Change): Change {
+  return { ...change, before: change.after, after: change.before };
+}
+
+const STEP_LIMIT_COSTS: Setting['costs'] = [
+  cost('clients', 'is lowered', 'requests that need more steps fail', isLowered),
+  cost('clients', 'is raised or turned off', 'a slow request can stall all clients for longer', (change) =>
+    isLowered(reversed(change)),
+  ),
+];
 
 const SETTINGS: readonly Setting[] = [
   {
@@ -250,6 +259,9 @@ const SETTINGS: readonly Setting[] = [
         'a full cluster deletes keys that it has kept so far, such as jobs and locks',
         evictsMore,
       ),
+      cost('clients', 'allows less eviction', 'a full cluster can reject writes', (change) =>
+        evictsMore(reversed(change)),
+      ),
     ],
     minFormat: null,
   },
@@ -289,7 +301,7 @@ const SETTINGS: readonly Setting[] = [
     initial: String(REQUEST_LIMIT_DEFAULT),
     summary: 'Steps after which a command or transaction is stopped and rolled back; 0: no limit',
     parse: stepsOrZero,
-    costs: [LOWER_STEP_LIMIT],
+    costs: STEP_LIMIT_COSTS,
     minFormat: () => FORMAT_OF.stepLimit,
   },
   {
@@ -298,7 +310,7 @@ const SETTINGS: readonly Setting[] = [
     summary:
       'Steps outside of commands after which a script or function is stopped and rolled back; 0: no limit',
     parse: stepsOrZero,
-    costs: [LOWER_STEP_LIMIT],
+    costs: STEP_LIMIT_COSTS,
     minFormat: () => FORMAT_OF.computeLimit,
   },
   {
@@ -306,7 +318,7 @@ const SETTINGS: readonly Setting[] = [
     initial: String(STEP_LIMIT_DEFAULT),
     summary: 'Steps after which a script or function is stopped and rolled back',
     parse: whole(SETTABLE_STEPS.min, SETTABLE_STEPS.max),
-    costs: [LOWER_STEP_LIMIT],
+    costs: STEP_LIMIT_COSTS,
     minFormat: (text) =>
       Number(text) > FORMAT_8_STEP_LIMIT_MAX ? FORMAT_OF.stepLimit : FORMAT_OF.scriptStepLimit,
   },
