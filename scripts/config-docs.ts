@@ -178,13 +178,13 @@ and raise an [alarm](../operations/monitoring.md#alarms) if one differs.
 
 ## What a change can cost
 
-[\`kvorum apply\`](../operations/changes.md#what-kvorum-apply-asks) asks before it makes a change in this table. It does not ask about any other value.
+[\`kvorum apply\`](../operations/changes.md#what-kvorum-apply-asks) lists each change of this table in its plan, and asks about it on a terminal. It does not ask about any other value.
 
 | a change can | if | because then |
 |---|---|---|
 ${costRows()}
 
-Some or all values of these settings need a newer [version of the cluster](../operations/upgrading.md#the-version-of-a-cluster) than the oldest:
+Some or all values of these settings need at least this [version of the cluster](../operations/upgrading.md#the-version-of-a-cluster):
 ${versionedNames()}.
 \`kvorum apply\` rejects such a value until the upgrade is finalized.
 

@@ -1,5 +1,6 @@
 /** Decides, without any I/O, what a run changes in the cluster and which of that needs consent. */
 import { CommandError } from '../../common/command-error.ts';
+import { evictsKeys } from '../../server/cluster/declarations.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
 import { sizeOf } from '../../server/health/alarms.ts';
 import { nodeNameOf } from '../../server/node-name.ts';
@@ -89,7 +90,7 @@ export function planChanges(facts: Facts): ChangePlan {
       aboutCosts('safety'),
       about('overcommit', nodes.flatMap(overcommitOn)),
       ...surplus.filter((voter) => !replaced.includes(voter)).map(questionOnVoter),
-      questionOnDifferences(differences.filter((each) => !unasked.includes(each))),
+      ...groupsOf(differences.filter((each) => !unasked.includes(each))).map(questionOnDifferences),
     ].filter(({ effects }) => effects.length > 0),
   };
 }
@@ -99,9 +100,21 @@ export function updatesIn(differences: Differences): Differences {
   return differences.filter(({ change }) => change === 'update');
 }
 
-/** One question covers all, because some of them alone would lock everyone out. */
-export function questionOnDifferences(differences: Differences): Question {
-  return { topic: 'replicated', effects: differences.map(({ action }) => action) };
+/**
+ * Groups the differences that need consent by their question. One covers all but eviction, because some of
+ * them alone would lock everyone out. Eviction is last, because the others may change its policy.
+ */
+export function groupsOf(differences: Differences): Differences[] {
+  return [differences.filter((each) => !evictsKeys(each)), differences.filter(evictsKeys)].filter(
+    (group) => group.length > 0,
+  );
+}
+
+export function questionOnDifferences(group: Differences): Question {
+  return {
+    topic: group.some(evictsKeys) ? 'maxmemory' : 'replicated',
+    effects: group.map(({ action }) => action),
+  };
 }
 
 /**

@@ -18,7 +18,7 @@ export function applyCommand(): Command {
     .option('--finalize', 'finish an upgrade; no node can return to the previous release afterwards')
     .option(
       '--prune',
-      'without asking, remove the users, passwords, settings and voters that the folder lacks, and set a maxmemory that evicts keys',
+      'without asking, remove the users, passwords, settings and voters that the folder lacks',
     )
     .option('--overwrite', 'discard edits of generated files, and changes from other copies of the folder')
     .option('--restart', 'restart all nodes, even if nothing has changed')
@@ -28,7 +28,7 @@ export function applyCommand(): Command {
         .conflicts('newCluster'),
     )
     .option('--allow-downtime', 'restart a node even if the others are no majority')
-    .option('--allow-eviction', 'install a memory setting that is too small for the data')
+    .option('--allow-eviction', 'install a memory or maxmemory that is too small for the data')
     .option('--allow-backup-loss', 'install settings that delete existing backups')
     .option('--allow-lockout', 'install settings or users that lock out connected clients')
     .option('--new-ca', 'confirm that all clients trust the new CA of the certificates')

@@ -9,6 +9,7 @@ test.each([
   ['newCa', 'stop', 'stop', 'newCa'],
   ['voter', 'omit', 'omit', 'prune'],
   ['replicated', 'omit', 'omit', 'prune'],
+  ['maxmemory', 'omit', 'omit', 'allowEviction'],
   ['newMachine', 'stop', 'proceed', null],
   ['clients', 'stop', 'proceed', null],
   ['safety', 'stop', 'proceed', null],

@@ -16,7 +16,8 @@ export type Topic =
   | 'safety'
   | 'overcommit'
   | 'voter'
-  | 'replicated';
+  | 'replicated'
+  | 'maxmemory';
 
 export const TOPIC_OF: Readonly<Record<Harm, Topic>> = {
   data: 'eviction',
@@ -62,6 +63,7 @@ const RULES: Readonly<Record<Topic, Rule>> = {
     flag: 'prune',
     isOptional: true,
   },
+  maxmemory: { prompt: 'Set it anyway?', flag: 'allowEviction', isOptional: true },
 };
 
 /** `answer`: `null` without a terminal. */

@@ -1,4 +1,5 @@
 /** Decides which alarms stop a rollout, and what a run reports at its end. */
+import { evictsKeys } from '../../server/cluster/declarations.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { ALARM_KINDS } from '../../server/health/alarms.ts';
 import type { Alarm } from '../../server/status.ts';
@@ -132,7 +133,9 @@ export function summaryOf(outcome: Outcome, access: Access): string[] {
       'What to do: run kvorum doctor on the machine of a client; if it has no access either, correct announce or the firewall. If it has, allow this machine to reach the client port, directly or with AllowTcpForwarding and PermitOpen of sshd',
     ),
     ...access.notes,
-    ...kept.map((text) => `Kept until you pass --prune: ${text}`),
+    ...kept.map(
+      (text) => `Kept until you pass ${evictsKeys({ text }) ? '--allow-eviction' : '--prune'}: ${text}`,
+    ),
     ...omitted,
     ...reminders,
     ...(canFinalize

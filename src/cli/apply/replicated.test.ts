@@ -57,3 +57,21 @@ test('after a restore, a setting that needs a newer version is postponed, and th
     newer,
   ]);
 });
+
+test.each([
+  [{ prune: true }, 'maxmemory'],
+  [{ allowEviction: true }, 'an undeclared user'],
+] as const)('with %j, a run without a terminal leaves out %s', async (flags, left) => {
+  const shown = [
+    difference('removal', 'maxmemory is "2", which is fewer bytes than the data has'),
+    SHOWN[1]!,
+  ];
+  let differences = shown;
+  const cluster = {
+    differences: async () => differences,
+    declare: async (resolve: readonly string[]) =>
+      (differences = differences.filter(({ text }) => !resolve.includes(text))),
+  };
+  expect(await applyDifferences(cluster, shown, new Consent(flags, async () => null))).toEqual(differences);
+  expect(differences.map(({ text }) => text)).toEqual([expect.stringContaining(left)]);
+});

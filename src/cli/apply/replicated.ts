@@ -1,7 +1,7 @@
 /** Applies the settings and users that the cluster replicates. */
 import { CommandError } from '../../common/command-error.ts';
 import { say } from '../visible.ts';
-import { questionOnDifferences, updatesIn } from './change-plan.ts';
+import { groupsOf, questionOnDifferences, updatesIn } from './change-plan.ts';
 import type { Consent } from './consent.ts';
 import type { Differences, LiveCluster } from './live-cluster.ts';
 
@@ -38,7 +38,6 @@ export async function applyDifferences(
 ): Promise<Differences | null> {
   const current = await cluster.differences();
   if (current === null) return null;
-  const postponed = current.filter(({ isTooNew }) => isTooNew);
   // An upgraded leader may describe an action in other words than the operator has agreed to.
   const differences = current
     .filter(({ isTooNew }) => !isTooNew)
@@ -46,8 +45,11 @@ export async function applyDifferences(
   const updates = updatesIn(differences).filter((each) => shown.includes(each));
   const others = differences.filter((each) => !updates.includes(each));
   await resolve(cluster, updates);
-  if (others.length > 0 && !(await consent.obtain(questionOnDifferences(others))))
-    return current.filter(({ text }) => !updates.some((update) => update.text === text));
-  await resolve(cluster, others);
-  return postponed;
+  const resolved = [...updates];
+  for (const group of groupsOf(others)) {
+    if (!(await consent.obtain(questionOnDifferences(group)))) continue;
+    await resolve(cluster, group);
+    resolved.push(...group);
+  }
+  return current.filter(({ text }) => !resolved.some((each) => each.text === text));
 }

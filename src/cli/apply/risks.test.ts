@@ -239,6 +239,7 @@ const CASES: Record<string, readonly Case[]> = {
   'latency-monitor-threshold': [['', '100', '']],
   maxmemory: [
     ['', '200mb', 'clients'],
+    ['', '2', 'durability'],
     ['200mb', '0', ''],
     ['200mb', '210mb', ''],
   ],
@@ -322,7 +323,7 @@ describe('settings', () => {
   });
 
   test('a new cluster has no clients or backups to lose', () => {
-    const lines = `${BACKUPS}; backup-keep 1; max-clients 5; timeout 5; script-compute-limit 1000000`;
+    const lines = `${BACKUPS}; backup-keep 1; data-dir /a; max-clients 5; timeout 5; script-compute-limit 1000000`;
     expect(harmsOf(factsOf(null, lines))).toBe('');
     expect(harmsOf(factsOf(null, 'fsync never; read-lease 100ms'))).toBe('durability durability');
   });

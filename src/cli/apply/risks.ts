@@ -108,7 +108,11 @@ function ofNodes(facts: RiskFacts): IncurredCost[] {
 function ofNode(node: SurveyedNode, facts: RiskFacts): IncurredCost[] {
   const { nodes, statuses, clients } = facts;
   const [before, after] = [installedSettingsIn(node.installed.files), settingsIn(node.files)];
-  const usage = { clients, memoryShortage: memoryShortageOn(node, facts) };
+  const usage = {
+    clients,
+    hasData: node.installed.identity !== null,
+    memoryShortage: memoryShortageOn(node, facts),
+  };
   if (before !== null) return costsOnNode(before, after, usage, statuses.get(node.name)?.file?.changed);
   // What the existing nodes have, or get in this run, needs no second question.
   const existing = nodes.find(({ installed }) => installedSettingsIn(installed.files) !== null);

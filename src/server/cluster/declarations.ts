@@ -35,6 +35,13 @@ export interface Difference {
   readonly args: readonly string[];
 }
 
+const BELOW_DATA = ', which is fewer bytes than the data has';
+
+/** Whether resolving a difference evicts keys. Leaders of all releases say so in its text. */
+export function evictsKeys({ text }: Pick<Difference, 'text'>): boolean {
+  return text.endsWith(BELOW_DATA);
+}
+
 const LOCKS_OUT = ', which locks out the clients that still use it';
 /** How a user can differ, with the parts of the text and of the action. */
 const OF_USERS = {
@@ -148,7 +155,7 @@ export class Declarations {
       yield {
         kind: 'settings',
         // A plan that did not know of the loss can't resolve the difference, because its text is another.
-        text: `${name} is "${actual}" in the cluster, but ${declared === undefined ? 'not set' : `"${value}"`} in the file${loss ? ', which is fewer bytes than the data has' : ''}`,
+        text: `${name} is "${actual}" in the cluster, but ${declared === undefined ? 'not set' : `"${value}"`} in the file${loss ? BELOW_DATA : ''}`,
         action: `change ${name} from "${actual}" to "${value}"${loss ? `: ${loss.text}` : ''}`,
         change: declared === undefined || loss ? 'removal' : 'update',
         args: ['CONFIG', 'SET', name, value],

@@ -13,6 +13,8 @@ export interface NodeChange<Value, Settings> {
 export interface Usage {
   /** The clients of all nodes, which may all connect to one after a failover. */
   readonly clients: number;
+  /** Whether the node has a data directory. */
+  readonly hasData: boolean;
   /** Describes why the data would not fit into the node's new `memory`; `null` if it would. */
   readonly memoryShortage: string | null;
 }

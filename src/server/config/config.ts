@@ -269,7 +269,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
       'Directory for the log and the snapshots. It is created if missing. Only one node can use it at a time.',
     default: './data',
     read: readPath,
-    costs: [cost('durability', 'changes', 'the node has no data, unless you have moved it there')],
+    costs: [
+      cost(
+        'durability',
+        'changes',
+        'the node has no data, unless you have moved it there',
+        ({ usage }) => usage.hasData,
+      ),
+    ],
   },
   peers: {
     flag: 'peers',

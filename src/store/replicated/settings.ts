@@ -239,9 +239,15 @@ const SETTINGS: readonly Setting[] = [
       ),
       cost(
         'clients',
-        'is lowered',
+        'is set or lowered',
         'keys are evicted or writes rejected sooner',
         (change) => isLowered(change) && Number(change.after) >= change.dataBytes,
+      ),
+      cost(
+        'durability',
+        'is less than 1mb, as if its unit were missing',
+        'almost no data is kept',
+        ({ after }) => after !== '0' && Number(after) < 2 ** 20,
       ),
     ],
     minFormat: null,

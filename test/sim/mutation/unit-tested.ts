@@ -25,7 +25,7 @@ export const UNIT_TESTED: readonly TestedMutation[] = [
   {
     name: 'apply-eviction',
     fault: 'kvorum apply installs a memory that is too small for the data',
-    file: 'cli/apply/change-plan.ts',
+    file: 'cli/apply/risks.ts',
     find: 'memory.dataBytes <= fitting',
     replace: 'memory.dataBytes <= 2 * fitting',
     test: 'src/cli/apply/change-plan.test.ts',
