@@ -279,7 +279,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   async close(deadline: number = systemClock.monotonic() + DRAIN_STALL_MS, http?: HttpWrites): Promise<void> {
     this.#closing = true;
     this.#listener.close();
-    await closeInOrder(this, [...this.connections.values()], { deadline, http });
+    await closeInOrder(this, [...this.connections.values()], { deadline, isStopping: true, http });
     // The output of MONITOR has no end, so it must not extend the wait.
     const readers = [...this.connections.values()].filter(({ monitors }) => !monitors);
     const backlog = { isEmpty: () => this.connections.size === 0, progress: () => readingProgress(readers) };
@@ -294,7 +294,8 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   /** Closes each connection once its pending requests have their replies, and the subscribers last. */
   closeClients(): void {
-    void closeInOrder(this, [...this.connections.values()], { deadline: Infinity });
+    // The subscribers get no replies meanwhile, so they wait only as long as any stop does.
+    void closeInOrder(this, [...this.connections.values()], { deadline: 0, isStopping: false });
   }
 
   /** Whether closing all connections now could cut the long reply to a write. */

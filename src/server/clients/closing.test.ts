@@ -93,6 +93,16 @@ test('requests that outlast the deadline are not acknowledged', async () => {
   await subscriber.closed();
 });
 
+test('on a node that keeps running, a slow request keeps its reply and does not hold the subscribers', async () => {
+  const submit = vi.spyOn(engine, 'submit').mockImplementationOnce(() => {});
+  publisher.request('SET a 1');
+  await until(() => submit.mock.calls.length === 1);
+  await begin(() => port.closeClients());
+  await subscriber.closed();
+  engine.submit(...submit.mock.calls[0]!);
+  expect(await publisher.closed()).toBe('+OK\r\n');
+});
+
 test('a subscriber that does not read holds up a stop only once, although messages keep arriving', async () => {
   subscriber.socket.pause();
   const [connection] = port.connections.values();

@@ -28,6 +28,8 @@ export interface HttpWrites {
 export interface ClosingOptions {
   /** A time of the monotonic clock, at which step 2 ends. */
   readonly deadline: number;
+  /** Whether requests that outlast the deadline lose their replies. */
+  readonly isStopping: boolean;
   readonly http?: HttpWrites | undefined;
 }
 
@@ -35,7 +37,7 @@ export interface ClosingOptions {
 export async function closeInOrder(
   port: Connection['port'],
   connections: readonly Connection[],
-  { deadline, http }: ClosingOptions,
+  { deadline, isStopping, http }: ClosingOptions,
 ): Promise<void> {
   const subscribers = new Set(connections.filter(maySubscribe));
   for (const connection of connections)
@@ -50,7 +52,7 @@ export async function closeInOrder(
   };
   await drain(requests, systemClock, deadline);
   // A request that is still running must not be acknowledged after the subscribers have left.
-  for (const connection of running) connection.disconnect();
+  if (isStopping) for (const connection of running) connection.disconnect();
   http?.abortWrites();
   const until = systemClock.monotonic() + CATCH_UP_MS_MAX;
   await Promise.race([receiveMessages(port, until), sleep(CATCH_UP_MS_MAX, undefined, { ref: false })]);
