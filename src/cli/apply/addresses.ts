@@ -28,6 +28,9 @@ export interface AddressedNode extends Machine {
     /** Whether redirects or Sentinel send clients there. */
     readonly isFollowed: boolean;
     readonly mayBeLoopback: boolean;
+    /** Any proxy can serve a client that was sent to another one. */
+    readonly mayBeShared: boolean;
+    readonly allowsPlainClients: boolean;
   };
 }
 
@@ -51,6 +54,8 @@ export function addressesIn(
       from: values.get('announce')?.from ?? 'announce',
       isFollowed: config.clusterEnabled || config.sentinelPort !== null,
       mayBeLoopback: config.development,
+      mayBeShared: config.proxy && config.sentinelPort === null,
+      allowsPlainClients: config.tlsAllowPlain || config.tlsPort !== null,
     },
   };
 }
@@ -109,8 +114,9 @@ function announcementMistake(
       (other.host === host && port === clientPort) ||
       (other.announced.host === host && other.announced.port === port),
   );
-  if (owner !== undefined) return `${subject}, which is the address of ${owner.name}; ${remedy}`;
-  return isValidFor(new X509Certificate(files['node.crt'] ?? ''), host)
+  if (owner !== undefined && !announced.mayBeShared)
+    return `${subject}, which is the address of ${owner.name}; ${remedy}`;
+  return announced.allowsPlainClients || isValidFor(new X509Certificate(files['node.crt'] ?? ''), host)
     ? null
     : `${subject}, but its certificate is not valid for that; correct the line, or run kvorum init --tls-name ${host}`;
 }

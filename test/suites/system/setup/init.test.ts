@@ -263,6 +263,12 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
       /n1 would announce .* address of n2/,
     ],
     ['10.0.0.1 10.0.0.2', 'kvorum', 'announce kv.test:6380', /^accepted$/],
+    [
+      '10.0.0.1 10.0.0.2',
+      'kvorum',
+      'announce kv.test:6380\ncluster-enabled yes\nproxy yes\ntls-allow-plain yes',
+      /^accepted$/,
+    ],
     ['fd00::1 fd00::2', 'n2', 'announce [FD00:0::1]:6380\ncluster-enabled yes', /address of n1/],
     ['10.0.0.1', 'n1', 'announce localhost:6380\ncluster-enabled yes', /each client's own machine/],
     ['10.0.0.1', 'n1', 'announce 0.0.0.0:6380\ncluster-enabled yes', /each client's own machine/],
