@@ -4,7 +4,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { VERSION } from '../../../../src/server/version.ts';
-import { LATEST, RELEASES } from '../../../support/release.ts';
+import { RELEASES } from '../../../support/release.ts';
 import { canOperate, commandsUnder, HOSTS, Operator, PATIENTLY, STEP } from './operator.ts';
 
 /** Stands before ssh, and logs the arguments. */
@@ -90,7 +90,7 @@ describe.runIf(canOperate())('kvorum apply', STEP, () => {
 
   test('goes back until the upgrade is finalized', async () => {
     for (const command of commandsUnder('upgrading', 'Go back'))
-      await operator.type(command.replace(LATEST, '0.7.0'));
+      await operator.type(command.replace(/(?<=--release )\S+/, '0.7.0'));
     await expectRelease('0.7.0');
     expect(await operator.type(upgrade)).toContain('run kvorum apply --finalize');
     operator.edit('kvorum.conf', (text) => `${text}read-lease 100ms\n`);
