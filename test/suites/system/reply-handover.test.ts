@@ -27,9 +27,9 @@ beforeEach(async () => {
 afterEach(() => cluster.destroy());
 
 /** Resolves when the reply has begun. */
-async function pop({ port }: NodeProcess): Promise<Readable> {
+async function pop({ port }: NodeProcess, command = POP): Promise<Readable> {
   const socket = createConnection(port, '127.0.0.1');
-  socket.write(encode(POP) + encode(['QUIT']));
+  socket.write(encode(command) + encode(['QUIT']));
   await once(socket, 'readable');
   return socket;
 }
@@ -54,18 +54,19 @@ test('a leader that stops hands the reply over to the proxy', async () => {
 
 test('the replies for a frozen proxy hold up no long read, and outlast its pause', async () => {
   const other = (await cluster.followers()).find((node) => node !== follower)!;
+  await call(leader, 'LTRIM', 'jobs', '0', '49');
+  const fill = "for i = 1, 2000 do redis.call('RPUSH', KEYS[1], '#' .. string.rep(' ', 9999)) end";
   const replies: Readable[] = [];
-  for (let at = 0; at < 4; at++) {
-    await call(leader, 'COPY', 'jobs', 'spare');
-    replies.push(await pop(follower));
-    await call(leader, 'RENAME', 'spare', 'jobs');
+  for (let at = 0; at < 9; at++) {
+    await call(leader, 'EVAL', fill, '1', 'events');
+    replies.push(await pop(follower, ['LPOP', 'events', '2000']));
   }
   onTestFinished(() => void follower.process?.kill('SIGCONT'));
   follower.process!.kill('SIGSTOP');
-  const results = await send(other, ...lines('MULTI', 'LRANGE jobs 0 49', 'DEL jobs', 'EXEC'));
+  const results = await send(other, ...lines('MULTI', 'LRANGE jobs 0 -1', 'DEL jobs', 'EXEC'));
   expect(results.at(-1)).toMatchObject([{ length: 50 }, 1]);
   follower.process!.kill('SIGCONT');
-  expect(await Promise.all(replies.map(countJobs))).toEqual(replies.map(() => JOBS));
+  expect(await Promise.all(replies.map(countJobs))).toEqual(replies.map(() => 2000));
 });
 
 test.for(['leader', 'proxy'])('the reply outlasts the removal of the %s', async (who) => {
