@@ -112,6 +112,9 @@ test('a node that stops does not wait for an idle connection of a pool that has 
   socket.write(encode(['LRANGE', 'jobs', '0', '99']) + encode(['PING']));
   await until('the reply to the read', () => received.endsWith('+PONG\r\n'));
   const logged = cluster.logOf(follower).length;
+  // A node whose data has shrunk takes a snapshot when it stops.
+  await call(follower, 'DEL', 'jobs');
+  await call(follower, 'DBSIZE');
   expect(await cluster.kill(follower, 'SIGTERM')).toBe(0);
   socket.destroy();
   // Waiting for the connection would leave no time for this.
