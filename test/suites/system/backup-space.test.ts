@@ -11,8 +11,8 @@ import { emptyCluster, folder, startCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 
-async function setUp(diskBytes: number) {
-  const flags = ['--backup-log-every', '1s'];
+async function setUp(diskBytes: number, more: readonly string[] = []) {
+  const flags = ['--backup-log-every', '1s', ...more];
   const cluster = emptyCluster(flags);
   const node = await cluster.add('n1');
   const backups = join(node.directory, 'backups');
@@ -82,7 +82,8 @@ test.runIf(canMount())(
 test.runIf(canMount())(
   'a shard keeps the backup that can be restored with a shard that is down',
   async () => {
-    const { cluster, backups, overwrite, alarms } = await setUp(320 * MiB);
+    // The free space must stay between the reserve and what a write needs, so the log must not vary much.
+    const { cluster, backups, overwrite, alarms } = await setUp(320 * MiB, ['--snapshot-entries', '16']);
     const otherBackups = folder();
     const other = await startCluster(1, ['--backup-to', otherBackups, '--backup-log-every', '1s']);
     const [sharded, otherNode] = [new Sharded(cluster, other), await other.leader()];
@@ -93,8 +94,8 @@ test.runIf(canMount())(
     await other.kill(otherNode);
     const newest = () => globSync(`${backups}/*/*.backup`).sort().at(-1);
     for (const first = newest(); newest() === first; ) await overwrite(1);
-    // The reserve must stay short when the node compacts its log.
-    await overwrite(3);
+    // The node looks for space again, now that the old backup is not the newest.
+    await overwrite(1);
     const copy = await (await restored(backups, otherBackups, '--merge')).cluster.leader();
     expect(await call(copy, 'GET', 'moved')).toBe('1');
     await other.launch(otherNode);
