@@ -64,6 +64,17 @@ describe.runIf(canOperate())('kvorum apply with one node', STEP, () => {
     await expect(apply('machine1')).rejects.toThrow('would not listen at 10.0.0.1');
   });
 
+  test('changes nothing for an edit that would delete backups or lock out the clients', async () => {
+    const apply = (lines: string, file = 'n1.conf') =>
+      operator.type(`rm -rf risky; cp -r cluster risky; : >risky/operator/n1.conf
+        echo '${lines}' >risky/operator/${file}; kvorum apply --dir risky --allow-downtime --prune`);
+    await expect(apply('backup-keep 1')).rejects.toThrow(/--allow-backup-loss.*No node was changed/s);
+    await expect(apply('user default >new', 'users.acl')).rejects.toThrow('would turn the user off');
+    await expect(apply('user default off', 'users.acl')).rejects.toThrow(
+      /can log in afterwards: nobody.*--allow-lockout.*No node was changed/s,
+    );
+  });
+
   test('does not print Ready if nothing responds at the announced address', async () => {
     const output = await operator.type(
       'echo announce 10.0.0.1:6381 >cluster/operator/n1.conf; kvorum apply --allow-downtime',
