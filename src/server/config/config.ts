@@ -199,7 +199,7 @@ const NO_FORWARDING = cost(
 const WEAK_SECRET = cost(
   'security',
   `is removed, or has fewer than ${SECRET_CHARS_ADVISED} characters`,
-  'strangers can get in',
+  'unauthorized access is possible',
   ({ after }: ChangeOf<string | null>) => (after ?? '').length < SECRET_CHARS_ADVISED,
 );
 
@@ -437,7 +437,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
       cost(
         'durability',
         'names another location',
-        'a restore no longer finds the existing backups by itself',
+        'a restore no longer finds the existing backups automatically',
         (change) => wasSet(change) && isSet(change),
       ),
     ],
@@ -489,7 +489,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
       cost(
         'durability',
         'is raised',
-        'a restore after the loss of all nodes lacks more writes',
+        'more writes are missing from a restore after the loss of all nodes',
         (change) => isRaised(change) && hasBackups(change),
       ),
     ],
@@ -677,7 +677,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
       cost(
         'peers',
         'names another file',
-        'certificates from the CAs that it lacks are rejected',
+        'certificates from CAs that are not in that file are rejected',
         (change) => wasSet(change) && isSet(change),
       ),
     ],

@@ -234,7 +234,7 @@ const SETTINGS: readonly Setting[] = [
       cost(
         'data',
         'is less than the data',
-        'keys are evicted or writes rejected at once',
+        'keys are evicted or writes rejected immediately',
         ({ after, dataBytes }) => after !== '0' && Number(after) < dataBytes,
       ),
       cost(
