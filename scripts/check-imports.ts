@@ -26,7 +26,8 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   raft: { imports: [], typesOf: [], packages: [] },
   store: { imports: [], typesOf: [], packages: ['node:buffer', 'node:zlib', 'node:crypto'] },
   formats: { imports: ['store'], typesOf: [], packages: ['node:buffer', 'csv-parse', 'csv-parse/sync'] },
-  memory: { imports: [], typesOf: [] },
+  time: { imports: [], typesOf: [] },
+  memory: { imports: ['time'], typesOf: [] },
   console: {
     imports: [],
     typesOf: [],
@@ -44,17 +45,17 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'store/base/split-words.ts',
     ],
   },
-  wal: { imports: [], typesOf: ['raft'], modules: ['memory/address-space.ts'] },
+  wal: { imports: ['time'], typesOf: ['raft'], modules: ['memory/address-space.ts'] },
   transport: { imports: ['memory'], typesOf: ['raft'], modules: ['wal/checksum.ts'] },
   server: {
     imports: ['raft', 'store', 'formats', 'memory', 'wal', 'transport', 'files', 'backup'],
     typesOf: [],
   },
-  files: { imports: ['store', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
-  common: { imports: [], typesOf: [], modules: ['files/errors.ts'] },
-  embedded: { imports: ['store', 'memory', 'wal', 'formats', 'files', 'common'], typesOf: ['raft'] },
+  files: { imports: ['store', 'time', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
+  common: { imports: ['time'], typesOf: [], modules: ['files/errors.ts'] },
+  embedded: { imports: ['store', 'time', 'memory', 'wal', 'formats', 'files', 'common'], typesOf: ['raft'] },
   backup: { imports: ['store', 'memory', 'wal', 'formats', 'files'], typesOf: ['raft'] },
-  client: { imports: ['common'], typesOf: ['embedded'], modules: ['files/errors.ts'] },
+  client: { imports: ['time', 'common'], typesOf: ['embedded'], modules: ['files/errors.ts'] },
   'resp-client': {
     imports: ['common', 'formats'],
     typesOf: ['server'],
@@ -95,7 +96,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
 };
 
 /** The client's backend for a directory, which is loaded only on demand. */
-const CLIENT_DIRECTORY: Layer = { imports: ['common', 'embedded', 'store', 'files'], typesOf: [] };
+const CLIENT_DIRECTORY: Layer = { imports: ['time', 'common', 'embedded', 'store', 'files'], typesOf: [] };
 
 /**
  * The folders of `src/server`. Each may import only those before it. `.` stands for the files at the root,

@@ -8,6 +8,7 @@ import { replyCodeOf } from './errors.ts';
 import { Lock } from '../store/types/lock.ts';
 import type { Command } from './backend.ts';
 import { type Guard, type LeaseService, lockCommand, type LockRequest } from './coordination/service.ts';
+import { realClock } from '../time/real-clock.ts';
 
 const unchanged = (stored: string): string => stored;
 
@@ -55,7 +56,8 @@ export class DirectoryLeases implements LeaseService {
   async #wait(request: LockRequest, signal: AbortSignal): Promise<number | null> {
     const { name, lease, waitMs } = request;
     const changes = changesOf(this.#core, { key: name }, { signal, buffer: Number.MAX_SAFE_INTEGER });
-    const timer = setTimeout(() => void changes.return?.(), waitMs);
+    const cancel = realClock.after(waitMs, () => void changes.return?.());
+    const letExit = realClock.keepAlive();
     try {
       for await (const _ of changes) {
         const lock = this.#core.find(name)?.value;
@@ -65,7 +67,8 @@ export class DirectoryLeases implements LeaseService {
         if (token !== 0) return token;
       }
     } finally {
-      clearTimeout(timer);
+      cancel();
+      letExit();
     }
     signal.throwIfAborted();
     return null;

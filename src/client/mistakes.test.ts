@@ -5,7 +5,7 @@ import { httpUrlOf } from '../server/addresses.ts';
 import { readConfig } from '../server/config/read.ts';
 import { type RunningServer, startServer } from '../server/server.ts';
 import { connect } from './index.ts';
-import { systemClock } from './system-clock.ts';
+import { realClock } from '../time/real-clock.ts';
 
 const dataDir = folder(afterAll);
 let node: RunningServer;
@@ -96,7 +96,7 @@ test('a release of Node that is too old', async () => {
 test.each(['function', 'grant'])('a lock that is nested in its own %s causes a warning', async (form) => {
   await using kv = await connect(folder());
   const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
-  const after = vi.spyOn(systemClock, 'after');
+  const after = vi.spyOn(realClock, 'after');
   onTestFinished(() => void vi.restoreAllMocks());
   await Promise.all([1, 2].map(() => kv.lock('a', () => kv.lock('b', () => {}))));
   await kv.lock('two', { limit: 2 }, () => kv.lock('two', { limit: 2 }, () => {}));

@@ -17,7 +17,7 @@ import { Coordinator } from './coordination/coordinator.ts';
 import type { Guard } from './coordination/service.ts';
 import { closedError, isTransient, typed } from './errors.ts';
 import { checkSignal, onAbort } from './signals.ts';
-import { systemClock } from './system-clock.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /** The share of the timeout that `close()` has for releases, even if failing requests have used it up. */
 const RELEASE_SHARE_MIN = 0.1;
@@ -42,7 +42,7 @@ export class Session {
   constructor(backend: Backend, timeoutMs: number) {
     this.#backend = backend;
     this.#timeoutMs = timeoutMs;
-    this.coordinator = new Coordinator(backend.leases, systemClock, timeoutMs);
+    this.coordinator = new Coordinator(backend.leases, realClock, timeoutMs);
   }
 
   check(): void {
@@ -94,7 +94,7 @@ export class Session {
     const end = new AbortController();
     this.#watches.add(end);
     const cleanUps = [
-      systemClock.keepAlive(),
+      realClock.keepAlive(),
       onAbort(signal, () => end.abort()),
       () => this.#watches.delete(end),
     ];
@@ -132,14 +132,14 @@ export class Session {
   }
 
   async #close(): Promise<void> {
-    const letExit = systemClock.keepAlive();
+    const letExit = realClock.keepAlive();
     try {
       for (const watch of this.#watches) watch.abort();
-      const start = performance.now();
+      const start = realClock.now();
       // Guarded writes that are in flight finish before their locks are released.
       const results = await Promise.allSettled(this.#inFlight);
       const isDown = results.some((result) => result.status === 'rejected' && isTransient(result.reason));
-      const leftMs = this.#timeoutMs - (isDown ? performance.now() - start : 0);
+      const leftMs = this.#timeoutMs - (isDown ? realClock.now() - start : 0);
       await this.coordinator.close(Math.max(leftMs, RELEASE_SHARE_MIN * this.#timeoutMs));
       await this.#backend.close();
     } finally {

@@ -1,11 +1,12 @@
 /** Watches a cluster for changes, and resumes on another node when one fails. */
 import { isUtf8 } from 'node:buffer';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { type ClusterOptions, statusText } from './cluster/http.ts';
 import { Nodes } from './cluster/nodes.ts';
 import type { Problem } from './cluster/responses.ts';
 import { type ServerEvent, serverEvents } from './cluster/server-events.ts';
 import { type JsonBytes, percentEncoded } from './cluster/wire.ts';
+import { pause } from './coordination/retry.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /** A node sends data every second. A node that is silent for this long is frozen or unreachable. */
 const SILENT_MS_MAX = 6000;
@@ -160,7 +161,7 @@ async function* follow(
 ): AsyncGenerator<ServerEvent, undefined> {
   const { after, state = false, patienceMs = UNREACHABLE_TIMEOUT_MS } = options;
   let id = after ?? (state ? NO_POSITION : '');
-  let lastEventAt = performance.now();
+  let lastEventAt = realClock.now();
   /** Consecutive attempts that a proxy has rejected. Each goes to the next address. */
   let denials = 0;
   while (!signal.aborted) {
@@ -170,14 +171,15 @@ async function* follow(
     const reset = failure?.cause instanceof WatchError && failure.cause.status === GONE;
     try {
       if (failure !== undefined && !reset)
-        await sleep((Math.random() * PAUSE_MS) / nodes.size, null, { signal });
+        await pause(realClock, (Math.random() * PAUSE_MS) / nodes.size, signal);
+      signal.throwIfAborted();
       const resumed = `${path}&reset=${reset}&after=${encodeURIComponent(id)}`;
       for await (const event of serverEvents(node.stream(resumed, SILENT_MS_MAX, signal, errorOf))) {
         id = event.id;
         nodes.recordSuccess();
         denials = 0;
         yield event;
-        lastEventAt = performance.now();
+        lastEventAt = realClock.now();
       }
       throw new Error('the node closed the stream');
     } catch (cause) {
@@ -188,7 +190,7 @@ async function* follow(
       if (signal.aborted) return;
       nodes.recordFailure(node, new Error(node.describe(cause as Error), { cause }));
     }
-    if (failure !== undefined && performance.now() - lastEventAt > patienceMs)
+    if (failure !== undefined && realClock.now() - lastEventAt > patienceMs)
       throw new WatchError(
         'UNREACHABLE',
         `no node has been available for ${patienceMs} ms: ${nodes.failures}`,

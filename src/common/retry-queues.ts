@@ -2,6 +2,7 @@
  * Retries of transactions on the same key run one at a time, because otherwise only one of them would succeed
  * in each round.
  */
+import { realClock } from '../time/real-clock.ts';
 
 /** Maximum number of runs before the promise of a transaction rejects with `CONFLICT`. */
 export const ATTEMPTS_MAX = 100;
@@ -25,9 +26,10 @@ export class RetryQueues {
     const earlier = turns.get(key);
     turns.set(key, promise);
     await earlier;
-    const timer = setTimeout(resolve, TURN_MS_MAX);
+    const cancel = realClock.after(TURN_MS_MAX, resolve);
+    void promise.then(realClock.keepAlive());
     return () => {
-      clearTimeout(timer);
+      cancel();
       if (turns.get(key) === promise) turns.delete(key);
       resolve();
     };

@@ -115,6 +115,7 @@ export class ChangeNotifier {
       try {
         this.#calls.get(this.#delivered++)?.();
       } catch (error) {
+        // oxlint-disable-next-line no-restricted-globals -- only reports the error as uncaught
         queueMicrotask(() => {
           throw error;
         });

@@ -6,6 +6,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { fakeRealClock } from '../time/testing/fake-clock.ts';
 import { asTerm } from '../raft/types.ts';
 import { Wal } from '../wal/wal.ts';
 import { type Argument, open, type Store } from './index.ts';
@@ -101,13 +102,10 @@ test('a closed store rejects even an empty batch or transaction', async () => {
 });
 
 test('removes all expired entries even if they exceed one cleanup batch', async () => {
-  vi.useFakeTimers({ toFake: ['setInterval', 'setTimeout'] });
-  onTestFinished(() => void vi.useRealTimers());
+  fakeRealClock();
   const cache = await open({ cleanupInterval: 1000 });
   onTestFinished(() => cache.close());
   for (let at = 0; at < 20_000; at++) void cache.set(`k${at}`, 'v', { ttl: 1 });
-  const after = Date.now() + 2;
-  while (Date.now() < after) await new Promise(setImmediate);
   await vi.advanceTimersByTimeAsync(999);
   expect(cache.size).toBe(20_000);
   // A single cleanup interval removes all expired entries, not just one batch of a thousand.

@@ -6,6 +6,7 @@ import { HeapFitCheck } from '../files/fit.ts';
 import { holdsData, IDENTITY, toOpenError } from './journal.ts';
 import { Replay } from './replay.ts';
 import { decodeAll } from '../files/snapshot-file.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /** Code of the process warning for a failed background refresh, whose error no caller receives. */
 const REFRESH_WARNING = 'KVORUM_REFRESH';
@@ -45,7 +46,7 @@ export class Follower {
   }
 
   refreshInBackground(): void {
-    if (performance.now() < this.#pausedUntil) return;
+    if (realClock.now() < this.#pausedUntil) return;
     this.#pausedUntil = Infinity;
     this.refresh().then(
       () => {
@@ -53,7 +54,7 @@ export class Follower {
         this.#warned = false;
       },
       (error: unknown) => {
-        this.#pausedUntil = performance.now() + PAUSE_MS;
+        this.#pausedUntil = realClock.now() + PAUSE_MS;
         if (!this.#warned)
           process.emitWarning(
             `kvorum: the refresh failed, so the store serves stale data: ${String(error)}`,

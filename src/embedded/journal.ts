@@ -1,14 +1,13 @@
 /**
  * Makes a store durable with a write-ahead log and snapshots in a directory, as in a cluster node, but with a
- * single owner and no elections. A log entry contains all writes of one turn of the event loop. Entries that
- * arrive while the disk is busy are written together.
+ * single owner and no elections. The writes of one turn of the event loop are appended atomically. Entries
+ * that arrive while the disk is busy are written together.
  *
  * Log entries and snapshots have an index. Every turn with writes takes the next index, even if nothing is
  * logged, so that the index of a snapshot shows which writes it contains.
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { asIndex, asTerm, type Entry, EntryType, type SnapshotMeta } from '../raft/types.ts';
 import { FormatError } from '../store/base/bytes.ts';
 import { BatchEncoder } from '../store/encoding/batch.ts';
@@ -27,6 +26,7 @@ import type { Settings } from './options.ts';
 import { Replay } from './replay.ts';
 import { decodeAll, slices, snapshotStateAt, writeBlocks } from '../files/snapshot-file.ts';
 import { writeNumberAfterLoss } from '../store/keyspace/lost-writes.ts';
+import { realClock, sleep } from '../time/real-clock.ts';
 
 export const IDENTITY: Omit<Identity, 'incarnation'> = {
   clusterId: 'embedded',
@@ -164,7 +164,7 @@ export class Journal {
     await this.#replayLog(machine, replay).finally(() => replay.close());
     if (!replay.needsSnapshot) return;
     if (replay.hasSkipped)
-      machine.databases.writeNumber = writeNumberAfterLoss(machine.writeNumber, Date.now());
+      machine.databases.writeNumber = writeNumberAfterLoss(machine.writeNumber, realClock.wall());
     // Write a snapshot with an index beyond the end of the log. Such a snapshot replaces the log, even after
     // a crash and even for readers that have already applied a skipped request. So the skip itself need not
     // be logged.
@@ -202,7 +202,7 @@ export class Journal {
       );
   }
 
-  /** Completes the log entry that `batch` has collected. Most event loop turns have only one entry. */
+  /** Completes the log entry that `batch` has collected. Only a long turn of the event loop has several. */
   add(index: number, time: number): void {
     const payload = this.batch.finish(time);
     if (!this.#logs) return;
@@ -434,12 +434,12 @@ async function* counted(
 }
 
 async function openWhenFree(timeoutMs: number, options: WalOptions): ReturnType<typeof Wal.open> {
-  const deadline = performance.now() + timeoutMs;
+  const deadline = realClock.now() + timeoutMs;
   for (;;) {
     try {
       return await Wal.open(options);
     } catch (error) {
-      const left = deadline - performance.now();
+      const left = deadline - realClock.now();
       if (!(error instanceof WalError) || error.code !== 'WAL_LOCKED' || left <= 0) throw error;
       await sleep(Math.min(left, LOCK_RETRY_MS));
     }

@@ -5,6 +5,7 @@
 import type { Call } from '../store/command.ts';
 import { TICK_INTERVAL_MS, tickCall } from '../store/commands/leases.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /** The shortest time between two entries that are written only to end leases. */
 const TICK_INTERVAL_MS_MIN = 10;
@@ -15,7 +16,7 @@ export class LeaseTimer {
   /** Monotonic times: from when the next tick counts, and when the timer fires. */
   #since = 0;
   #dueAt = Infinity;
-  #timer: NodeJS.Timeout | undefined;
+  #cancel: (() => void) | undefined;
 
   /** `onDue` must take the next tick, and call `schedule`. */
   constructor(machine: StateMachine, onDue: () => void) {
@@ -25,14 +26,14 @@ export class LeaseTimer {
 
   /** Counts from now on. Call when the store has loaded its state. */
   start(): void {
-    this.#since = performance.now();
+    this.#since = realClock.now();
     this.schedule();
   }
 
   /** Returns the write that adds the time since the previous call, or null if there are no leases. */
   takeTick(): Call | null {
     const since = this.#since;
-    this.#since = performance.now();
+    this.#since = realClock.now();
     return this.#machine.leases.size === 0 ? null : tickCall(this.#since - since);
   }
 
@@ -44,17 +45,14 @@ export class LeaseTimer {
     if (dueAt >= this.#dueAt) return;
     this.stop();
     this.#dueAt = dueAt;
-    this.#timer = setTimeout(
-      () => {
-        this.stop();
-        this.#onDue();
-      },
-      Math.max(0, Math.ceil(dueAt - performance.now())),
-    ).unref();
+    this.#cancel = realClock.after(dueAt - realClock.now(), () => {
+      this.stop();
+      this.#onDue();
+    });
   }
 
   stop(): void {
-    clearTimeout(this.#timer);
+    this.#cancel?.();
     this.#dueAt = Infinity;
   }
 }

@@ -1,12 +1,12 @@
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { StateMachine } from '../store/state-machine.ts';
+import { fakeRealClock } from '../time/testing/fake-clock.ts';
 import type { Store } from './index.ts';
 import { readJournal } from './journal.ts';
 import { folder, opened, storeError } from './testing/stores.ts';
 
-beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] }));
-afterEach(() => void vi.useRealTimers());
+beforeEach(fakeRealClock);
 
 const grant = (store: Store, ttl: number) => store.execute(['KVORUM.LEASE', 'GRANT', ttl]) as number;
 const keysOf = (store: Store) => [...store.keys({ sorted: true })];

@@ -558,7 +558,7 @@ describe('time within one turn of the event loop', () => {
     expect([...store.keys({ sorted: true })]).toEqual(left);
   });
 
-  test('a batch is a single log entry even if a key expires during the turn', async () => {
+  test('the writes of a turn are appended atomically even if a key expires during the turn', async () => {
     const directory = fresh();
     const append = vi.spyOn(Wal.prototype, 'append');
     await using store = await open({ directory, onExpire: () => {}, cleanupInterval: 60_000 });
@@ -566,7 +566,7 @@ describe('time within one turn of the event loop', () => {
     pass(10);
     append.mockClear();
     await store.batch().put('a', '1').put('b', '1').write();
-    expect(append.mock.calls.flatMap(([{ entries }]) => entries)).toHaveLength(1);
+    expect(append.mock.calls.filter(([{ entries }]) => entries.length > 0)).toHaveLength(1);
     append.mockRestore();
     expect([...store.keys({ sorted: true })]).toEqual(['a', 'b']);
   });

@@ -55,6 +55,7 @@ import type { RangeOptions } from '../common/range.ts';
 import { SET_OPTIONS, type SetOptions, View } from './views/view.ts';
 import type { Change, Target, WatchOptions } from '../common/watch.ts';
 import { Writer } from './writer.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /** An entry with its metadata. */
 export interface StoredEntry {
@@ -165,7 +166,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   readonly #follower: Follower | null;
   readonly #snapshots: Snapshots;
   readonly #now: () => number;
-  readonly #timers: NodeJS.Timeout[] = [];
+  /** The functions that end the periodic tasks. */
+  readonly #timers: (() => void)[] = [];
   readonly #executor: Executor = {
     execute: (args) => this.execute(args),
     durable: () => this.#writer.durable,
@@ -217,17 +219,19 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     super.on('newListener' as 'change', () => {
       notifier.listening = true;
     });
-    const every = (ms: number, task: () => void): void =>
-      void this.#timers.push(setInterval(task, ms).unref());
+    const every = (ms: number, task: () => void): void => void this.#timers.push(realClock.every(ms, task));
     if (follower === null) every(settings.cleanupInterval, () => this.#writer.cleanUp());
     else {
       follower.onChanged = () => notifier.wrote();
       if (settings.refreshInterval > 0) {
-        // The refresh timer keeps the process alive only while there are watchers, so that a process can do
-        // nothing but wait for changes.
-        const timer = setInterval(() => follower.refreshInBackground(), settings.refreshInterval).unref();
-        notifier.watchers.onSize = (size) => void (size > 0 ? timer.ref() : timer.unref());
-        this.#timers.push(timer);
+        every(settings.refreshInterval, () => follower.refreshInBackground());
+        // Watchers keep the process alive, so that a process can do nothing but wait for changes.
+        let letExit: (() => void) | undefined;
+        notifier.watchers.onSize = (size) => {
+          letExit?.();
+          if (size > 0) letExit = realClock.keepAlive();
+        };
+        this.#timers.push(() => letExit?.());
       }
     }
     if (journal !== null && settings.snapshotInterval > 0)
@@ -654,7 +658,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     this.#writer.closed = true;
     this.#writer.leaseTimer.stop();
     this.#recent.clear();
-    for (const timer of this.#timers) clearInterval(timer);
+    for (const stop of this.#timers) stop();
     this.#parts.notifier.watchers.close();
     try {
       await this.#snapshots.close();

@@ -1,6 +1,6 @@
 /**
- * The write path. All writes in one turn of the event loop form one log entry. The first write opens the
- * entry, and the end of the turn passes it to the journal. The state machine runs each write immediately;
+ * The write path. The first write in a turn of the event loop opens a log entry, and the end of the
+ * turn passes it to the journal. The state machine runs each write immediately;
  * `durable` settles for all writes of the turn together.
  *
  * A write first checks size limits, then opens the entry, removes expired entries and evicts others if
@@ -41,6 +41,7 @@ import { versionAfterStop, versionFor } from './log-version.ts';
 import type { Parts } from './parts.ts';
 import type { Value } from '../common/value.ts';
 import { ValueReply } from './value-reply.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /**
  * A read extends a TTL only if it gains at least this fraction of `defaultTtl`. One log entry per read would
@@ -66,8 +67,8 @@ export class Writer {
   /** Settles when the writes of this turn are as durable as `sync` requires. */
   durable: Promise<void> = DONE;
   #settle: ((outcome: Promise<void>) => void) | null = null;
-  /** Timer for removing the next batch of expired entries. */
-  #cleaning: NodeJS.Timeout | null = null;
+  /** Whether the removal of the next batch of expired entries is scheduled. */
+  #isCleaning = false;
   /** Whether a snapshot is being restored. Writes are rejected meanwhile. */
   restoring = false;
   closed = false;
@@ -104,11 +105,17 @@ export class Writer {
 
   // --- The log entry of an event loop turn -----------------------------------------------------------------
 
-  /** Opens the log entry of this turn unless it is open. Throws when writes are impossible. */
+  /**
+   * Opens the log entry of this turn unless it is open. Throws when writes are impossible. `at`: the time at
+   * which the write must run, if its result depends on the time.
+   */
   #begin(at?: number): void {
     const { machine, journal, notifier, now } = this.#parts;
     if (this.#writing) {
-      if (!notifier.held) journal?.check(journal.batch.bytes);
+      if (notifier.held) return;
+      journal?.check(journal.batch.bytes);
+      // In long synchronous code, the open entry is older than the time that reads have seen.
+      if (at !== undefined && at > machine.time) this.#nextEntry(at, machine.format);
       return;
     }
     this.checkWritable();
@@ -125,12 +132,14 @@ export class Writer {
       // A caller that does not wait for the promise learns of a failed disk from the next write.
       this.durable.catch(() => undefined);
     }
-    queueMicrotask(() => {
-      this.endTurn();
-      // Even a rejected write may have expired or evicted other entries.
-      notifier.deliver();
-    });
+    void DONE.then(this.#afterTurn);
   }
+
+  readonly #afterTurn = (): void => {
+    this.endTurn();
+    // Even a rejected write may have expired or evicted other entries.
+    this.#parts.notifier.deliver();
+  };
 
   #beginEntry(time: number, format: number): void {
     const { machine, journal } = this.#parts;
@@ -266,7 +275,7 @@ export class Writer {
     const { settings, machine, journal, notifier } = this.#parts;
     if (!notifier.held) this.#checkSizes(command, args);
     if (command.scriptBy === 'sha') this.#loadIfPending(args[1] ?? '');
-    this.#begin();
+    this.#begin(notifier.held ? undefined : this.#parts.now());
     // Without a tick, the next one would count time from before a grant or a renewal against the lease.
     const changesLeases = command.name.startsWith('kvorum.lease|');
     if (changesLeases) this.#tick();
@@ -356,11 +365,11 @@ export class Writer {
     if (given.length > 0) this.#begin(at);
     else this.check();
     let operations = given;
-    if (!given.every(isPut)) operations = this.#dryRun(given, bytes, at);
+    if (!given.every(isPut)) operations = this.#dryRun(given, bytes);
     else if (given.some(({ value }) => value !== null)) {
       // With leases, eviction may find too few entries, because it spares leased keys and locks.
       const mayRunOut = settings.maxEntries !== Infinity && this.#parts.machine.leases.size > 0;
-      if (settings.maxBytes !== Infinity || mayRunOut) operations = this.#dryRun(given, bytes, at);
+      if (settings.maxBytes !== Infinity || mayRunOut) operations = this.#dryRun(given, bytes);
       else {
         freeHeap(this.#parts, bytes);
         checkCapacity(this.#parts, given);
@@ -438,12 +447,9 @@ export class Writer {
   }
 
   /** Dry-runs the operations and frees memory for their result; returns them in a form that can't fail. */
-  #dryRun(operations: readonly Operation[], bytes: number, at: number): readonly Operation[] {
+  #dryRun(operations: readonly Operation[], bytes: number): readonly Operation[] {
     const parts = this.#parts;
     const { settings, machine } = parts;
-    // The open log entry may be older than `at`. Keys or fields that the caller saw as expired would still
-    // exist at its timestamp, so start a new entry.
-    if (at > machine.time) this.#nextEntry(at, machine.format);
     const keys = new Set(operations.flatMap(keysOfOperation));
     const { time } = machine;
     const due = [...keys].filter((key) => machine.stored(key) !== machine.find(key, time));
@@ -467,11 +473,12 @@ export class Writer {
     if (!machine.hasDue(now()) || !this.#mayWrite()) return;
     expireDue(this.#parts);
     notifier.wrote();
-    if (this.#cleaning !== null) return;
-    this.#cleaning = setTimeout(() => {
-      this.#cleaning = null;
+    if (this.#isCleaning) return;
+    this.#isCleaning = true;
+    realClock.after(0, () => {
+      this.#isCleaning = false;
       this.cleanUp();
-    }, 0).unref();
+    });
   }
 
   /** Advances lease time, and ends overdue leases. */

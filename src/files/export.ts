@@ -19,6 +19,7 @@ import { nodeStorage } from '../wal/node-storage.ts';
 import { StoreError } from './errors.ts';
 import { checkFormat } from './load-source.ts';
 import { nullIfMissing } from '../wal/errors.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
 type KeyEntry = Exclude<Entry, { kind: 'library' }>;
 
@@ -80,7 +81,7 @@ export async function writeEntries(
   let met = 0;
   return orDiscard(sink, async () => {
     for await (const entry of entries) {
-      if (++met % ENTRIES_PER_TURN === 0) await new Promise(setImmediate);
+      if (++met % ENTRIES_PER_TURN === 0) await nextTurn();
       let encoded: Buffer;
       try {
         encoded = encoder.entry(entry);

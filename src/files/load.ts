@@ -32,6 +32,7 @@ import {
 } from './load-source.ts';
 import { MemoryEstimate } from './memory-estimate.ts';
 import { counted } from './plurals.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
 /** The longest RESP line that holds a length. An error in such a line has the offset of its start. */
 const LENGTH_LINE_BYTES_MAX = 13;
@@ -157,7 +158,7 @@ export async function loadFile(file: string, format: ImportFormat | null, store:
       commands++;
     }
     await store.durable();
-    await new Promise(setImmediate);
+    await nextTurn();
   };
   try {
     for await (const batch of batchesOf(whole, undefined, held)) await run(batch);
@@ -214,7 +215,7 @@ export async function checkSource(
       let read = 0;
       for await (const command of pass.commandsOf(part, true, advance)) {
         memory?.add(command);
-        if (++read % BATCH_COMMANDS_MAX === 0) await new Promise(setImmediate);
+        if (++read % BATCH_COMMANDS_MAX === 0) await nextTurn();
         advance(0, 1);
       }
     } catch (error) {

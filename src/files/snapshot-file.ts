@@ -18,6 +18,7 @@ import { replaceFile } from './export.ts';
 import { HeapFitCheck } from './fit.ts';
 import { loadSnapshot } from './load-snapshot.ts';
 import type { SnapshotWriter } from '../wal/snapshots.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
 /** Bytes of a snapshot that are encoded per turn of the event loop, in one or two milliseconds. */
 const SLICE_BYTES = 256 * 1024;
@@ -43,7 +44,7 @@ export async function* slices(
 ): AsyncGenerator<Uint8Array, void, void> {
   for (let block = encoder.next(SLICE_BYTES); block !== null; block = encoder.next(SLICE_BYTES)) {
     yield compression === 'none' ? block : await compressBlock(block, compression);
-    await new Promise(setImmediate);
+    await nextTurn();
   }
 }
 

@@ -2,6 +2,7 @@
 import { collect, heapBytes, heapUse } from './heap.ts';
 import { COLLECT_EVERY_MS, HeapCapacity } from './heap-capacity.ts';
 import { availableMemory } from './process-memory.ts';
+import { realClock } from '../time/real-clock.ts';
 
 /**
  * Maximum fraction of the heap that may be live. The application takes what it needs; the data gets only the
@@ -37,7 +38,7 @@ export class LibraryCapacity extends HeapCapacity {
     if (wanted < this.current.bytes && used + young < this.plan.capacity) return;
     // An application that writes without yielding to the event loop is not notified of collections, and
     // objects that it held earlier may be garbage by now.
-    const now = performance.now();
+    const now = realClock.now();
     const hasGrown = counted - this.current.baseline.counted >= this.plan.heap * GROWN_SHARE;
     if (!hasGrown && now - this.#collectedAt < COLLECT_EVERY_MS) return;
     this.#collectedAt = now;

@@ -1,5 +1,6 @@
 /** Frees the memory that is tracked by weak references, after each full garbage collection. */
 import { type Context, createContext, Script } from 'node:vm';
+import { nextTurn } from '../time/real-clock.ts';
 
 export interface Sweepable {
   readonly bytes: number;
@@ -41,6 +42,6 @@ export class Sweeper {
 
   #step(): void {
     this.#isScheduled = this.#memory.sweepStep();
-    if (this.#isScheduled) setImmediate(() => this.#step());
+    if (this.#isScheduled) void nextTurn().then(() => this.#step());
   }
 }

@@ -29,9 +29,9 @@ import { constants, rmSync } from 'node:fs';
 import { open, readFile, unlink } from 'node:fs/promises';
 import { uptime } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { WalError, nullIfMissing } from './errors.ts';
 import { inheritOwner } from './file-owner.ts';
+import { realClock, sleep } from '../time/real-clock.ts';
 
 const FILE = 'lease';
 const NAME_BYTES = 16;
@@ -79,7 +79,7 @@ export class Lease {
   #count = 0;
   /** The last time at which this process was certain that no other process owned the directory. */
   #confirmedAt = NEVER;
-  #timer: NodeJS.Timeout | null = null;
+  #stopChecks: (() => void) | undefined;
   #checking: Promise<void> | null = null;
   #lost: WalError | null = null;
 
@@ -95,10 +95,10 @@ export class Lease {
       const seenAt = await lease.#acquire();
       if (seenAt === null) continue;
       lease.#confirmedAt = seenAt;
-      lease.#timer = setInterval(
-        () => void lease.#check().catch(() => undefined),
+      lease.#stopChecks = realClock.every(
         options.checkIntervalMs,
-      ).unref();
+        () => void lease.#check().catch(() => undefined),
+      );
       return lease;
     }
   }
@@ -108,7 +108,7 @@ export class Lease {
     const { shared, checkIntervalMs } = this.#options;
     const { monotonic, uptime: up } = this.#confirmedAt;
     const trustedMs = TRUSTED_CHECKS * checkIntervalMs;
-    if (performance.now() - monotonic >= trustedMs) return true;
+    if (realClock.now() - monotonic >= trustedMs) return true;
     // Reading the uptime takes 15 µs, little compared to a write to a file server. A local disk is suspended
     // with its machine, so the monotonic clock is enough.
     return shared && uptimeMs() - up >= trustedMs;
@@ -122,7 +122,7 @@ export class Lease {
 
   /** Releases the directory. */
   async release(): Promise<void> {
-    if (this.#timer !== null) clearInterval(this.#timer);
+    this.#stopChecks?.();
     await this.#checking?.catch(() => undefined);
     if (this.#lost === null && this.#isOurs(await readLease(this.#options.directory).catch(() => null)))
       await unlink(this.#path).catch(() => undefined);
@@ -203,7 +203,7 @@ export class Lease {
       `${directory}: another process has taken over this data directory while this one was stalled; ` +
         'make sure that only one process is started for it',
     );
-    if (this.#timer !== null) clearInterval(this.#timer);
+    this.#stopChecks?.();
     onLost(this.#lost);
   }
 
@@ -239,7 +239,7 @@ export class Lease {
 }
 
 function now(): ClockReading {
-  return { monotonic: performance.now(), uptime: uptimeMs() };
+  return { monotonic: realClock.now(), uptime: uptimeMs() };
 }
 
 /** Returns the uptime in ms, in steps of 10 ms on Linux. */

@@ -18,6 +18,7 @@ import type { WalError } from './errors.ts';
 import { isLocked, leaseOver, lockDirectory } from './lock.ts';
 import { nodeStorage } from './node-storage.ts';
 import { temporaryDirectory } from '../../test/support/temporary.ts';
+import { realClock } from '../time/real-clock.ts';
 
 const RECOGNIZES_SHARED_STORAGE = process.platform === 'linux';
 
@@ -134,7 +135,7 @@ describe('the lock between machines', () => {
     frozenMs = 0;
     suspendedMs = 0;
     const now = performance.now();
-    vi.spyOn(performance, 'now').mockImplementation(() => now + frozenMs);
+    vi.spyOn(realClock, 'now').mockImplementation(() => now + frozenMs);
     const up = os.uptime();
     vi.spyOn(os, 'uptime').mockImplementation(() => up + (frozenMs + suspendedMs) / 1000);
     syncBuiltinESMExports();

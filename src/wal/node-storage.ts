@@ -11,6 +11,7 @@ import { spaceOf } from './file-system-space.ts';
 import type { Lease } from './lease.ts';
 import { leaseOver, lockDirectory } from './lock.ts';
 import { BLOCK_BYTES, type OpenMode, type Storage, type StorageFile } from './storage.ts';
+import { realClock } from '../time/real-clock.ts';
 
 const FLAGS: Readonly<Record<OpenMode, string>> = { read: 'r', update: 'r+', create: 'w+' };
 /** Maximum bytes of a single read or write. The limit of the kernel is just below 2 GiB. */
@@ -38,11 +39,7 @@ export const nodeStorage: Storage = {
     return (await spaceOf(directory))?.freeBytes ?? Number.MAX_SAFE_INTEGER;
   },
   lock: (directory, onLost) => lockDirectory(directory, onLost),
-  every(periodMs, task) {
-    const timer = setInterval(task, periodMs);
-    timer.unref();
-    return () => clearInterval(timer);
-  },
+  every: (periodMs, task) => realClock.every(periodMs, task),
   random: randomBytes,
 };
 

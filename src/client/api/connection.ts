@@ -17,10 +17,10 @@ import { retry } from '../coordination/retry.ts';
 import type { Grant, Leader, Lease, LeaseOptions, LockOptions } from '../coordination/types.ts';
 import { typed } from '../errors.ts';
 import type { Session } from '../session.ts';
-import { systemClock } from '../system-clock.ts';
 import { Holders } from './holders.ts';
 import { type ExecuteOptions, WRITE_OPTIONS } from './options.ts';
 import { View } from './view.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** An entry with its metadata. */
 export interface StoredEntry {
@@ -181,7 +181,7 @@ export class Connection extends View<string, Bytes> implements AsyncDisposable {
     try {
       let last: Leader | undefined | null = null;
       do {
-        const leader = await retry(systemClock, Infinity, signal, () => this.#leader(key, signal));
+        const leader = await retry(realClock, Infinity, signal, () => this.#leader(key, signal));
         if (last === null || leader?.token !== last?.token || leader?.value !== last?.value) yield leader;
         last = leader;
       } while ((await events.next()).done !== true);

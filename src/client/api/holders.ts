@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { shown } from '../../common/shown.ts';
 import type { Grant, LockOptions } from '../coordination/types.ts';
 import { onAbort } from '../signals.ts';
-import { systemClock } from '../system-clock.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** A grant without a function may belong to another task, so only a wait of this length is suspicious. */
 const SUSPICIOUS_WAIT_MS = 5000;
@@ -73,6 +73,6 @@ export class Holders {
     const grants = this.#grants.get(name);
     if (grants === undefined || enclosing.length + grants.size < limit) return undefined;
     const holders = [...enclosing, ...grants];
-    return systemClock.after(SUSPICIOUS_WAIT_MS, () => warnIfFull(holders));
+    return realClock.after(SUSPICIOUS_WAIT_MS, () => warnIfFull(holders));
   }
 }

@@ -10,10 +10,10 @@ import { keyedCommand, storedCommand } from '../command-keys.ts';
 import { pause } from '../coordination/retry.ts';
 import { checkSignal } from '../signals.ts';
 import type { CommitOptions, Session } from '../session.ts';
-import { systemClock } from '../system-clock.ts';
 import { Attempt } from './attempt.ts';
 import { Keyed } from './keyed.ts';
 import { LIFETIME_OPTIONS, type LifetimeOptions, setCommand } from './options.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** Upper bound of the random pause that separates the retries of different processes. */
 const BACKOFF_MS_MAX = 100;
@@ -128,7 +128,7 @@ export async function runTransaction<T>(session: Session, options: CommitOptions
     const endTurn = contended === undefined ? null : await session.retries.wait(session, contended);
     try {
       if (count > 1)
-        await pause(systemClock, Math.random() * Math.min(2 ** count, BACKOFF_MS_MAX), options.signal);
+        await pause(realClock, Math.random() * Math.min(2 ** count, BACKOFF_MS_MAX), options.signal);
       session.check();
       options.signal?.throwIfAborted();
       const attempt = new Attempt(session, null, options.signal);

@@ -6,10 +6,10 @@ import { StoreError } from '../../files/errors.ts';
 import { pause, retry } from '../coordination/retry.ts';
 import { hasCode, isTransient } from '../errors.ts';
 import { onAbort } from '../signals.ts';
-import { systemClock } from '../system-clock.ts';
 import type { HttpRequest, HttpResponse } from './http.ts';
 import type { Nodes } from './nodes.ts';
 import { problemOf, ResponseFailure } from './responses.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** After a response without the outcome, the other attempts get at most this long, whatever the timeout. */
 const OUTCOME_WAIT_MS_MAX = 30_000;
@@ -42,13 +42,13 @@ export class Attempts {
     const unlisten = onAbort(signal, () => end.abort());
     let failure: unknown;
     try {
-      await retry(systemClock, until, end.signal, () => this.#attempt(until));
+      await retry(realClock, until, end.signal, () => this.#attempt(until));
     } catch (error) {
       failure = error;
     }
     if (this.#inFlight.size > 0) {
       const settled = Promise.all(this.#inFlight);
-      await pause(systemClock, this.#response ? OUTCOME_WAIT_MS_MAX : Infinity, undefined, settled);
+      await pause(realClock, this.#response ? OUTCOME_WAIT_MS_MAX : Infinity, undefined, settled);
       end.abort();
       await settled;
     }
@@ -62,7 +62,7 @@ export class Attempts {
   #attempt(until: number): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#response !== undefined) return resolve();
-      const leftMs = until - performance.now();
+      const leftMs = until - realClock.now();
       if (leftMs <= 0) return reject(new StoreError('UNAVAILABLE', 'timeout'));
       const notify = (silence: Error): void => {
         this.#hasBeenSilent = true;

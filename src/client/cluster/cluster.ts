@@ -24,13 +24,13 @@ import type {
 import { mayWrite } from '../command-keys.ts';
 import type { LeaseService } from '../coordination/service.ts';
 import { hasCode, replyCodeOf, UNREACHABLE_ADVICE } from '../errors.ts';
-import { systemClock } from '../system-clock.ts';
 import { watchEvents } from './events.ts';
 import type { ClusterOptions } from './http.ts';
 import { HttpLeaseService } from './lease-service.ts';
 import { Nodes } from './nodes.ts';
 import { PROBLEMS, Requests, unknownOutcome } from './requests.ts';
 import { fromJson, type JsonBytes, type JsonReply, percentEncoded, toJson, valueOf } from './wire.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 const PAGE_KEYS = 1000;
 const MODES = { commit: 'atomic', preview: 'preview', read: undefined } as const;
@@ -52,7 +52,7 @@ export async function openCluster(
 ): Promise<Backend> {
   const nodes = new Nodes(settings);
   const backend = new ClusterBackend(new Requests(nodes, settings.database, settings.timeout), settings);
-  const letExit = systemClock.keepAlive();
+  const letExit = realClock.keepAlive();
   try {
     signal?.throwIfAborted();
     await nodes.findLeader();

@@ -5,10 +5,10 @@ import { CommandError, StoreError } from '../../files/errors.ts';
 import type { WatchEvent, WatchRequest } from '../backend.ts';
 import { retry } from '../coordination/retry.ts';
 import { onAbort } from '../signals.ts';
-import { systemClock } from '../system-clock.ts';
 import { type Change, nodesOf, watchAt, WatchError } from '../watch.ts';
 import type { ClusterOptions } from './http.ts';
 import { URL_TOO_LONG } from './responses.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** `read`: returns the current value of a string that is too long for an event. */
 export async function watchEvents(
@@ -19,7 +19,7 @@ export async function watchEvents(
 ): Promise<AsyncIterable<WatchEvent>> {
   const end = new AbortController();
   onAbort(signal, () => end.abort());
-  const cancelTimer = systemClock.after(timeout, () => end.abort());
+  const cancelTimer = realClock.after(timeout, () => end.abort());
   const bytes = 'key' in target ? { key: toBuffer(target.key) } : { prefix: toBuffer(target.prefix) };
   const nodes = nodesOf(cluster);
   const changes = await watchAt(nodes, bytes, {
@@ -36,7 +36,7 @@ export async function watchEvents(
       'UNAVAILABLE',
       `watch: no node accepted it within ${timeout} ms (${nodes.failures || 'no response'})`,
     );
-  return eventsOf(changes, signal, (key) => retry(systemClock, Infinity, signal, () => read(key)));
+  return eventsOf(changes, signal, (key) => retry(realClock, Infinity, signal, () => read(key)));
 }
 
 async function* eventsOf(

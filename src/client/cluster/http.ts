@@ -5,9 +5,9 @@
 import type { Socket } from 'node:net';
 import { StoreError } from '../../files/errors.ts';
 import { onAbort } from '../signals.ts';
-import { systemClock } from '../system-clock.ts';
 import { ResponseParser } from './response-parser.ts';
 import { SocketPool, type TlsOptions } from './socket-pool.ts';
+import { nextTurn, realClock } from '../../time/real-clock.ts';
 
 /** A longer request is written in parts of this size, to observe its progress. */
 const PART_BYTES = 64 * 1024;
@@ -85,7 +85,7 @@ export class Endpoint {
       const parser = new ResponseParser();
       let isSettled = false;
       let isSent = true;
-      let progressAt = performance.now();
+      let progressAt = realClock.now();
       let limitMs = Math.min(silentMs, listener?.afterMs ?? Infinity);
       const code = (): 'UNKNOWN' | 'UNAVAILABLE' => (pooled.isConnected ? 'UNKNOWN' : 'UNAVAILABLE');
       const settle = (): void => {
@@ -102,7 +102,7 @@ export class Endpoint {
       /** Null: the end of the connection completes the response. */
       const onData = (data: Buffer | null): void => {
         try {
-          if (data !== null && !parser.push(data)) return void (progressAt = performance.now());
+          if (data !== null && !parser.push(data)) return void (progressAt = realClock.now());
           resolve(responseOf(parser));
         } catch (error) {
           return fail(error as Error);
@@ -117,23 +117,23 @@ export class Endpoint {
       };
       // After a blocked event loop, timers run before the response that has arrived meanwhile is read.
       const expire = (): void =>
-        void setImmediate(() => {
+        void nextTurn().then(() => {
           if (isSettled) return;
-          const elapsedMs = performance.now() - progressAt;
+          const elapsedMs = realClock.now() - progressAt;
           if (elapsedMs >= limitMs) {
             const silence = new Silence(code(), `${this.host}: no response within ${Math.round(limitMs)} ms`);
             if (limitMs === silentMs) return fail(silence);
             limitMs = silentMs;
             listener?.notify(silence);
           }
-          cancelTimer = systemClock.after(limitMs - elapsedMs, expire);
+          cancelTimer = realClock.after(limitMs - elapsedMs, expire);
         });
       const pooled = this.#pool.take({ onData, onEnd }, request.isBackground === true);
-      let cancelTimer = systemClock.after(limitMs, expire);
+      let cancelTimer = realClock.after(limitMs, expire);
       const unlisten = onAbort(signal, () => fail(new Error('aborted')));
       if (message.length <= PART_BYTES) return void pooled.socket.write(message);
       writeInParts(pooled.socket, typeof message === 'string' ? Buffer.from(message) : message, (isLast) => {
-        progressAt = performance.now();
+        progressAt = realClock.now();
         isSent = isLast;
       });
     });
@@ -154,7 +154,7 @@ export class Endpoint {
     const socket = this.#pool.connect();
     socket.write(this.#encode({ method: 'GET', path }));
     const expire = (): void => void socket.destroy(new Error(`no data for ${silentMs} ms`));
-    let cancelTimer = systemClock.after(silentMs, expire);
+    let cancelTimer = realClock.after(silentMs, expire);
     const unlisten = onAbort(signal, () => socket.destroy(new Error('aborted')));
     try {
       for await (const data of socket as AsyncIterable<Buffer>) {
@@ -162,7 +162,7 @@ export class Endpoint {
         if (parser.status === 200) {
           cancelTimer();
           yield parser.takeBody();
-          cancelTimer = systemClock.after(silentMs, expire);
+          cancelTimer = realClock.after(silentMs, expire);
         }
         if (isComplete) break;
       }

@@ -8,11 +8,11 @@ import type { Command } from '../backend.ts';
 import { pause } from '../coordination/retry.ts';
 import { type Guard, type LeaseService, lockCommand, type LockRequest } from '../coordination/service.ts';
 import { hasCode } from '../errors.ts';
-import { systemClock } from '../system-clock.ts';
 import type { HttpResponse } from './http.ts';
 import { PROBLEMS, type Requests } from './requests.ts';
 import { bodyOf, problemOf } from './responses.ts';
 import { type JsonReply, percentEncoded, valueOf } from './wire.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** The caller repeats a renewal long before this. */
 const RENEW_TIMEOUT_MS = 10_000;
@@ -81,7 +81,7 @@ export class HttpLeaseService implements LeaseService {
   async #lockByCommand(request: LockRequest, signal: AbortSignal): Promise<number | null> {
     const reply = await this.#command(lockCommand(request), signal);
     if (reply !== null) return count(reply);
-    await pause(systemClock, Math.min(request.waitMs, LOCK_POLL_MS), signal);
+    await pause(realClock, Math.min(request.waitMs, LOCK_POLL_MS), signal);
     return null;
   }
 

@@ -13,6 +13,7 @@ import {
   type SilenceListener,
 } from './http.ts';
 import { failureOf, ResponseFailure } from './responses.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** Further requests wait in the client. Renewals and waits for locks are not counted. */
 const REQUESTS_IN_FLIGHT_MAX = 64;
@@ -78,7 +79,7 @@ export class Nodes {
 
   /** If the node is the current one, fails over to the next, unless it is only congested. */
   recordFailure(node: Endpoint, error: Error): void {
-    this.failingSince ??= performance.now();
+    this.failingSince ??= realClock.now();
     const previous = this.#failures.get(node);
     const isSilent = error instanceof Silence;
     // Silence is only a symptom, so it does not replace a reason that the node has stated.
@@ -137,7 +138,7 @@ export class Nodes {
       // Behind a load balancer, that node has the same address as the one that hangs.
       if (this.size === 1 && (takesOver || this.#failures.get(node) instanceof Silence)) this.#abortPolls();
       this.recordSuccess();
-      if (performance.now() >= this.#probeAt) void this.findLeader();
+      if (realClock.now() >= this.#probeAt) void this.findLeader();
       return response;
     } catch (error) {
       if (signal?.aborted !== true) this.recordFailure(node, error as Error);
@@ -167,7 +168,7 @@ export class Nodes {
   /** Turns to a leader, unless the current node is one. Never rejects. */
   async findLeader(): Promise<void> {
     if (this.size === 1 || this.#isClosed) return;
-    this.#probeAt = performance.now() + PROBE_INTERVAL_MS;
+    this.#probeAt = realClock.now() + PROBE_INTERVAL_MS;
     const before = this.#current;
     const probe = async (at: number): Promise<number> => {
       const response = await this.#all[at]?.send(PROBE, PROBE_TIMEOUT_MS);
@@ -218,7 +219,7 @@ export class Nodes {
   #moveTo(at: number): void {
     if (at === this.#current) return;
     this.#current = at;
-    this.#probeAt = Math.min(this.#probeAt, performance.now() + PROBE_AFTER_FAILURE_MS);
+    this.#probeAt = Math.min(this.#probeAt, realClock.now() + PROBE_AFTER_FAILURE_MS);
     this.#abortPolls();
   }
 

@@ -4,10 +4,11 @@ import { Endpoint, type HttpResponse } from './http.ts';
 import { HttpLeaseService } from './lease-service.ts';
 import { Nodes } from './nodes.ts';
 import { Requests } from './requests.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 test('requests for leases that have queued through an outage are not sent', async () => {
   let time = 0;
-  vi.spyOn(performance, 'now').mockImplementation(() => time);
+  vi.spyOn(realClock, 'now').mockImplementation(() => time);
   const send = vi.spyOn(Endpoint.prototype, 'send').mockImplementation(async (_request, silentMs) => {
     const until = time + silentMs;
     await new Promise(setImmediate);
@@ -31,7 +32,7 @@ describe('the start time of a write', () => {
   async function clientWith(...responses: (HttpResponse | Error)[]) {
     const clock = { time: 0 };
     const sent: number[] = [];
-    vi.spyOn(performance, 'now').mockImplementation(() => clock.time);
+    vi.spyOn(realClock, 'now').mockImplementation(() => clock.time);
     vi.spyOn(Endpoint.prototype, 'send').mockImplementation(async ({ headers }) => {
       if (headers?.['idempotency-key'] === undefined) return OK;
       sent.push(Number(headers['idempotency-since']));

@@ -14,6 +14,7 @@ import type { HttpRequest, HttpResponse } from './http.ts';
 import type { Nodes } from './nodes.ts';
 import { bodyOf, problemOf } from './responses.ts';
 import { toJson } from './wire.ts';
+import { realClock } from '../../time/real-clock.ts';
 
 /** A node may be silent for this share of the timeout before the next one is tried. */
 const ATTEMPT_SHARE = 1 / 4;
@@ -39,7 +40,7 @@ export class Requests {
   readonly attemptMs: number;
   readonly #database: number;
   /** The cluster's time minus `performance.now()`. If it is wrong, a write takes one more round trip. */
-  #timeOffsetMs = Date.now() - performance.now();
+  #timeOffsetMs = realClock.wall() - realClock.now();
 
   constructor(nodes: Nodes, database: number, timeoutMs: number) {
     this.nodes = nodes;
@@ -68,7 +69,7 @@ export class Requests {
     try {
       if (waitMs > 0) return await nodes.poll(request, waitMs + attemptMs, signal);
       return await this.#queued(signal, async (until) => {
-        if (performance.now() < until) return nodes.send(request, attemptMs, signal);
+        if (realClock.now() < until) return nodes.send(request, attemptMs, signal);
         throw new StoreError('UNAVAILABLE', 'timeout');
       });
     } catch (error) {
@@ -88,7 +89,7 @@ export class Requests {
         const attempts = new Attempts(nodes, request, isWrite, isSlow === true ? timeoutMs : this.attemptMs);
         try {
           const response = await attempts.run(until, signal);
-          if (response.time !== undefined) this.#timeOffsetMs = response.time - performance.now();
+          if (response.time !== undefined) this.#timeOffsetMs = response.time - realClock.now();
           const canRestart = isWrite && !attempts.hasUnknownOutcome && response.time !== undefined;
           if (!canRestart || !isSinceRejected(response)) return response;
           hasUnknownOutcome = FLUSHES.has(name);
@@ -116,7 +117,7 @@ export class Requests {
   }
 
   #idempotent(request: HttpRequest, key: string): HttpRequest {
-    const since = String(Math.round(performance.now() + this.#timeOffsetMs));
+    const since = String(Math.round(realClock.now() + this.#timeOffsetMs));
     return {
       ...request,
       headers: { ...request.headers, 'idempotency-key': key, 'idempotency-since': since },
@@ -128,9 +129,9 @@ export class Requests {
    */
   #queued<T>(signal: AbortSignal | undefined, work: (until: number) => Promise<T>): Promise<T> {
     const { nodes, timeoutMs } = this;
-    const queuedAt = performance.now();
+    const queuedAt = realClock.now();
     return nodes.limited(signal, () =>
-      work(Math.max(queuedAt, nodes.failingSince ?? performance.now()) + timeoutMs),
+      work(Math.max(queuedAt, nodes.failingSince ?? realClock.now()) + timeoutMs),
     );
   }
 }

@@ -2,6 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
+import { realClock } from '../../time/real-clock.ts';
 
 /** Idle connections are closed after this time, before a node or a proxy closes them. */
 const IDLE_MS = 30_000;
@@ -65,7 +66,7 @@ export class SocketPool {
   /** Follow with `release` or `destroy`. `isBackground`: whether the process may exit meanwhile. */
   take(user: SocketUser, isBackground: boolean): PooledSocket {
     let pooled = this.#idle.pop();
-    for (; pooled !== undefined && performance.now() >= pooled.reusableUntil; pooled = this.#idle.pop())
+    for (; pooled !== undefined && realClock.now() >= pooled.reusableUntil; pooled = this.#idle.pop())
       this.destroy(pooled);
     pooled ??= this.#open();
     pooled.user = user;
@@ -80,7 +81,7 @@ export class SocketPool {
     if (pooled.socket.writableLength > 0 || this.#idle.length >= IDLE_SOCKETS_MAX)
       return this.destroy(pooled);
     const seconds = Number(/\btimeout=(\d+)/.exec(keepAlive)?.[1] ?? Infinity);
-    pooled.reusableUntil = performance.now() + Math.min(IDLE_MS, 1000 * seconds - IDLE_MARGIN_MS);
+    pooled.reusableUntil = realClock.now() + Math.min(IDLE_MS, 1000 * seconds - IDLE_MARGIN_MS);
     pooled.user = null;
     pooled.socket.unref();
     this.#idle.push(pooled);
@@ -95,7 +96,7 @@ export class SocketPool {
   }
 
   closeIdle(): void {
-    const openedBy = performance.now() - RECONNECT_MS_MIN;
+    const openedBy = realClock.now() - RECONNECT_MS_MIN;
     for (const pooled of this.#idle.filter(({ openedAt }) => openedAt <= openedBy)) this.destroy(pooled);
   }
 
@@ -108,7 +109,7 @@ export class SocketPool {
     const socket = this.connect();
     const pooled: PooledSocket = {
       socket,
-      openedAt: performance.now(),
+      openedAt: realClock.now(),
       isConnected: false,
       user: null,
       reusableUntil: 0,

@@ -57,8 +57,7 @@ test('commits and replays the random and time-based results that a transaction s
     return chosen;
   });
   void store.set('short', 'text', { ttl: 1 });
-  // The store's time has kept running while Date stood still, so Date must overtake it.
-  vi.advanceTimersByTime(3_600_000);
+  vi.advanceTimersByTime(5);
   await store.batch().increment('short', 2).write();
   await store.close();
   const again = await opened({ directory });

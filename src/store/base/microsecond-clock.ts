@@ -16,12 +16,11 @@ interface SteadyClock {
  * it disagrees with `wall`, which counts whole milliseconds.
  */
 export function withFraction(wall: () => number, steady: SteadyClock): () => number {
-  // The fake timers of some test runners replace the origin with a function.
-  let offset = Number.isFinite(steady.timeOrigin) ? steady.timeOrigin : 0;
+  let offset = steady.timeOrigin;
   return () => {
-    const before = steady.now() || 0;
+    const before = steady.now();
     const ms = wall();
-    const after = steady.now() || 0;
+    const after = steady.now();
     offset = Math.min(Math.max(offset, ms - after), ms + LAST_MICROSECOND_MS - before);
     return Math.max(ms, offset + before);
   };
