@@ -55,7 +55,11 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   common: { imports: ['time'], typesOf: [], modules: ['files/errors.ts'] },
   embedded: { imports: ['store', 'time', 'memory', 'wal', 'formats', 'files', 'common'], typesOf: ['raft'] },
   backup: { imports: ['store', 'memory', 'wal', 'formats', 'files'], typesOf: ['raft'] },
-  client: { imports: ['time', 'common'], typesOf: ['embedded'], modules: ['files/errors.ts'] },
+  client: {
+    imports: ['time', 'common'],
+    typesOf: ['embedded'],
+    modules: ['files/brand.ts', 'files/errors.ts'],
+  },
   'resp-client': {
     imports: ['common', 'formats'],
     typesOf: ['server'],

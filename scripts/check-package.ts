@@ -218,14 +218,18 @@ function expectOutput(output: string, expected: string): string {
 }
 
 /**
- * Checks that opening a store fails with a clear message on a Node that is too old, and in a browser bundle.
+ * Checks for a clear message from each entry point on a Node that is too old, and from a browser bundle.
  */
 function checkUnsupportedRuntimes(): string {
   writeFileSync(
     join(PACKED, 'try.js'),
     "import('kvorum').then(({ open }) => open()).catch(({ message }) => console.log(message));",
   );
-  expectOutput(run(join(RUNTIMES, 'node_modules/too-old/bin/node'), ['try.js']), `needs Node ${NODE_MIN}`);
+  const tooOld = join(RUNTIMES, 'node_modules/too-old/bin/node');
+  for (const name of ['kvorum', 'kvorum/keyv', 'kvorum/client']) {
+    const source = `import('${name}').then(({ connect }) => connect('http://127.0.0.1:1')).catch(({ message }) => console.log(message))`;
+    expectOutput(run(tooOld, ['-e', source]), `needs Node ${NODE_MIN}`);
+  }
   run(join(TOOLS, 'rolldown'), ['try.js', '--platform', 'browser', '--dir', 'bundle']);
   return expectOutput(run(process.execPath, ['bundle/try.js']), 'this bundle is for browsers');
 }

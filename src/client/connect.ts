@@ -19,6 +19,7 @@ import type { Backend } from './backend.ts';
 import { openCluster } from './cluster/cluster.ts';
 import { typed } from './errors.ts';
 import { Session } from './session.ts';
+import { isSignal } from './signals.ts';
 
 const TIMEOUT_MS_DEFAULT = 10_000;
 
@@ -48,7 +49,7 @@ const CHECKS: Readonly<Record<string, readonly [(value: unknown) => boolean, exp
   tls: [isRecord, '{ ca, cert, key, servername }'],
   database: [(value) => Number.isInteger(value) && Number(value) >= 0, 'a non-negative integer'],
   timeout: [(value) => typeof value === 'number' && value > 0, 'milliseconds, more than 0'],
-  signal: [(value) => value instanceof AbortSignal, 'an AbortSignal'],
+  signal: [isSignal, 'an AbortSignal'],
 };
 
 /**

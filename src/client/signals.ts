@@ -1,9 +1,13 @@
 /** Helpers for `AbortSignal`. */
 import { invalidArgument } from '../common/arguments.ts';
 
+/** Also accepts the signals of another realm, such as those of jsdom. */
+export function isSignal(value: unknown): boolean {
+  return typeof (value as Partial<AbortSignal> | null)?.addEventListener === 'function';
+}
+
 export function checkSignal(signal: AbortSignal | undefined): void {
-  if (signal !== undefined && typeof signal?.addEventListener !== 'function')
-    throw invalidArgument('signal', signal, 'an AbortSignal');
+  if (signal !== undefined && !isSignal(signal)) throw invalidArgument('signal', signal, 'an AbortSignal');
 }
 
 /** All functions of a signal share one listener, because adding a listener searches the existing ones. */

@@ -1,5 +1,7 @@
 /** Watches a cluster for changes, and resumes on another node when one fails. */
 import { isUtf8 } from 'node:buffer';
+import { types } from 'node:util';
+import { brand } from '../files/brand.ts';
 import { type ClusterOptions, statusText } from './cluster/http.ts';
 import { Nodes } from './cluster/nodes.ts';
 import type { Problem } from './cluster/responses.ts';
@@ -30,6 +32,10 @@ export class WatchError extends Error {
   readonly code: string;
   /** The HTTP status of the node's response; 0 if there was no response. */
   readonly status: number;
+
+  static {
+    brand(this, 'WatchError');
+  }
 
   constructor(code: string, message: string, status = 0) {
     super(message);
@@ -142,7 +148,7 @@ export function nodesOf(options: ClusterOptions): Nodes {
 
 function pathOf(target: Target, { database = 0, previous = false }: WatchOptions): string {
   const [name, bytes] = 'key' in target ? ['key', target.key] : ['prefix', target.prefix];
-  if (typeof bytes !== 'string' && !(bytes instanceof Uint8Array))
+  if (typeof bytes !== 'string' && !types.isUint8Array(bytes))
     throw new WatchError(
       'INVALID_ARGUMENT',
       'watch: expected a key, { key } or { prefix }, as text or bytes',

@@ -1,4 +1,5 @@
 /** Validates arguments at run time, for callers without type checking. Nothing is silently ignored. */
+import { types } from 'node:util';
 import { StoreError } from '../files/errors.ts';
 import { shown } from './shown.ts';
 import { toStored } from './text.ts';
@@ -55,7 +56,7 @@ function surplusOf(call: string, args: IArguments, count: number): StoreError | 
 /** Whether the arguments are those that `map`, `forEach` or `Array.from` pass to their callback. */
 function areCallbackArguments([element, index, all]: IArguments): boolean {
   if (all === undefined) return typeof index === 'number' && typeof element !== 'number';
-  return Array.isArray(all) ? typeof index === 'number' : all instanceof Set || all instanceof Map;
+  return Array.isArray(all) ? typeof index === 'number' : types.isSet(all) || types.isMap(all);
 }
 
 /** Throws the error of {@link surplusOf}. */

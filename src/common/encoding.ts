@@ -1,5 +1,5 @@
 /** Conversions between the application's values and the store's byte strings. */
-import { isDeepStrictEqual } from 'node:util';
+import { isDeepStrictEqual, types } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
 import { invalidArgument, toArgument } from './arguments.ts';
 import { StoreError } from '../files/errors.ts';
@@ -78,8 +78,8 @@ function toJson(value: unknown): string {
   return JSON.stringify(value, (_name, part: unknown) => {
     if (Object.prototype.toString.call(part) === '[object Response]')
       throw new TypeError('a fetch Response is not a value; read its body first');
-    if (part instanceof Promise) throw new TypeError('a promise must be awaited first');
-    if (part instanceof Map || part instanceof Set || (typeof part === 'number' && !Number.isFinite(part)))
+    if (types.isPromise(part)) throw new TypeError('a promise must be awaited first');
+    if (types.isMap(part) || types.isSet(part) || (typeof part === 'number' && !Number.isFinite(part)))
       throw new TypeError(`JSON can't represent ${shown(part)}; use the encoding v8`);
     return part;
   });
@@ -95,7 +95,7 @@ function converting(
       ? error
       : new StoreError(
           'INVALID_ARGUMENT',
-          `${what} does not fit the encoding ${name}: ${error instanceof Error ? error.message : shown(error)}`,
+          `${what} does not fit the encoding ${name}: ${types.isNativeError(error) ? error.message : shown(error)}`,
           error,
         );
   const encode = (value: unknown): string => {

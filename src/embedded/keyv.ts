@@ -1,24 +1,41 @@
 /** `kvorum/keyv`: a storage adapter for Keyv 5 and 6. */
+import './check-runtime.ts';
 import { EventEmitter } from 'node:events';
-import { type Bytes, open, Store, type StoreOptions, type View } from './index.ts';
+import type { StoreOptions } from './options.ts';
+import { open, type Store } from './store.ts';
 import { shown } from '../common/shown.ts';
 
 const SHARED_WARNING = 'KVORUM_SHARED_ADAPTER';
+
+/** A `Store` of `kvorum`, or a `Connection` of `kvorum/client`. */
+export interface KeyvSource {
+  view(options: { prefix: string; encoding: 'text' }): KeyvView;
+}
+
+/** The methods that the views of both have in common. */
+type KeyvView = (Iterable<[string, string]> | AsyncIterable<[string, string]>) & {
+  get(key: string): unknown;
+  has(key: string): boolean | Promise<boolean>;
+  set(key: string, value: string, options: { ttl: number | undefined }): Promise<void>;
+  delete(key: string): Promise<boolean>;
+  clear(): Promise<void>;
+};
 
 /** Keeps the entries of Keyv under keys that begin with `keyv:`. Other keys of the store are left alone. */
 export class KeyvKvorum extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for the dialects on its built-in list. */
   readonly opts: { dialect: string } = { dialect: 'redis' };
-  readonly #source: Store | string | StoreOptions;
+  readonly #source: KeyvSource | string | StoreOptions;
   #opened: Promise<Store> | null = null;
   #namespace: string | undefined;
   /** Number of `error` listeners when the namespace was last set. */
   #listeners = 0;
 
   /**
-   * `source`: an open store, which you must close yourself, or the argument to pass to `open` on first use.
+   * `source`: an open store or connection, which you must close yourself, or the argument to pass to `open`
+   * on first use.
    */
-  constructor(source: Store | string | StoreOptions) {
+  constructor(source: KeyvSource | string | StoreOptions) {
     super();
     this.#source = source;
   }
@@ -77,15 +94,23 @@ export class KeyvKvorum extends EventEmitter {
     await (await this.#opened)?.close();
   }
 
-  async #view(): Promise<View<string, Bytes>> {
+  async #view(): Promise<KeyvView> {
     // Escaped, so that the namespace `a` does not include `a:b`.
-    const prefix = `keyv:${encodeURIComponent(this.namespace ?? '')}:`;
-    if (this.#source instanceof Store) return this.#source.view({ prefix });
+    const options = {
+      prefix: `keyv:${encodeURIComponent(this.namespace ?? '')}:`,
+      encoding: 'text',
+    } as const;
+    if (isOpen(this.#source)) return this.#source.view(options);
     this.#opened ??= open(this.#source).catch((error: unknown) => {
       // Do not cache the failure: by the next call, another process may have released the directory's lock.
       this.#opened = null;
       throw error;
     });
-    return (await this.#opened).view({ prefix });
+    return (await this.#opened).view(options);
   }
+}
+
+/** Does not check the class, because the source may come from any release of the package. */
+function isOpen(source: unknown): source is KeyvSource {
+  return typeof (source as Partial<KeyvSource> | null | undefined)?.view === 'function';
 }

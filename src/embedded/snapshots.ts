@@ -2,6 +2,7 @@
  * Writes snapshots into the directory of a store or into other files, and restores stores from snapshots.
  * Only one task runs at a time.
  */
+import { types } from 'node:util';
 import { StateMachine } from '../store/state-machine.ts';
 import { beforeExit } from './before-exit.ts';
 import { StoreError } from '../files/errors.ts';
@@ -113,7 +114,7 @@ export class Snapshots {
         this.#parts.journal?.snapshotLater();
         if (this.#writer.closed || this.#warned) return;
         this.#warned = true;
-        const reason = error instanceof Error ? error.message : String(error);
+        const reason = types.isNativeError(error) ? error.message : String(error);
         process.emitWarning(`kvorum: no snapshot could be written: ${reason}`, { code: SNAPSHOT_WARNING });
       },
     );

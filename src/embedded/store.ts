@@ -19,6 +19,7 @@
  * as UTF-8, or bytes. `get` returns text and `getBuffer` returns bytes.
  */
 import { EventEmitter } from 'node:events';
+import { brand } from '../files/brand.ts';
 import type { Format, ImportFormat } from '../formats/format.ts';
 import type { HeapCapacity } from '../memory/heap-capacity.ts';
 import { LibraryCapacity } from '../memory/library-capacity.ts';
@@ -175,6 +176,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   #closing: Promise<void> | null = null;
 
   static {
+    brand(this, 'Store');
     showAs(this.prototype, (store) => ({ entries: store.size, directory: store.#parts.settings.directory }));
   }
 

@@ -24,7 +24,7 @@ export class ValueReply extends TreeReply<Value> {
 
   /** The first word of an error reply; `null` for any other reply. */
   get errorCode(): string | null {
-    return this.#result instanceof CommandError ? (this.#result.reply.split(' ', 1)[0] ?? null) : null;
+    return this.#result instanceof Error ? (this.#result.reply.split(' ', 1)[0] ?? null) : null;
   }
 
   /** Returns the complete reply. An error reply is thrown. */
@@ -34,7 +34,8 @@ export class ValueReply extends TreeReply<Value> {
         'MEMORY',
         `the reply to ${this.#command} has more elements than an array or a Map can hold; read less in one call`,
       );
-    if (this.#result instanceof CommandError) throw this.#result;
+    // Cheaper than the check of a class that has a brand.
+    if (this.#result instanceof Error) throw this.#result;
     return this.#result;
   }
 

@@ -1,3 +1,5 @@
+import { brand } from './brand.ts';
+
 /**
  * Error codes, which are stable and safe to match on.
  *
@@ -65,6 +67,10 @@ export class StoreError extends Error {
   /** The machine-readable reason. The message explains it, with the value and the expected values. */
   readonly code: StoreErrorCode;
 
+  static {
+    brand(this, 'StoreError');
+  }
+
   /** @internal */
   constructor(code: StoreErrorCode, message: string, cause?: unknown) {
     super(message, cause === undefined ? undefined : { cause });
@@ -78,6 +84,10 @@ export class CommandError extends StoreError {
   override readonly name = 'CommandError';
   /** The reply as a server sends it: an upper-case error code, a space and the text. */
   readonly reply: string;
+
+  static {
+    brand(this, 'CommandError');
+  }
 
   /** @internal */
   constructor(command: string, reply: string) {

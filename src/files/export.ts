@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { Stats } from 'node:fs';
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { types } from 'node:util';
 import { encoderOf } from '../formats/formats.ts';
 import { delimiterNamed, type Encoder, type Entry, type Format, Unrepresentable } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
@@ -262,7 +263,7 @@ export class FileSink implements Sink {
     try {
       await work;
     } catch (error) {
-      if (error instanceof Error)
+      if (types.isNativeError(error))
         Object.assign(error, { message: `${error.message} '${this.#file}'`, path: this.#file });
       throw error;
     }

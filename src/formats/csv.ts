@@ -252,7 +252,7 @@ async function* rowsOf(input: Input, delimiter: string, options: TextOptions): A
       if (relaxed && cells.some((cell) => isGarbled(cell, raw))) input.reject(TEXT_AFTER_QUOTE, row.offset);
       if (!cells.every((cell) => isEmpty(cell, raw))) yield { cells, raw, offset: row.offset };
     }
-    if (error instanceof Error) input.reject(REASONS[(error as CsvError).code] ?? error.message, offset);
+    if (error) input.reject(REASONS[(error as CsvError).code] ?? (error as Error).message, offset);
   }
   for await (const chunk of input.rest())
     yield* taken(await new Promise((done) => parser.write(chunk, done)));

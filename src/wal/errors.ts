@@ -1,5 +1,6 @@
 /** Errors of the disk layer, with codes that callers and operators can rely on. */
 import { constants } from 'node:os';
+import { types } from 'node:util';
 
 /**
  * - `WAL_CORRUPT`: bytes that were durable are corrupt or missing; the process must not serve them.
@@ -121,7 +122,7 @@ export function remedyOf(error: unknown): string | null {
 /** Wraps an error of a file operation. Errors of this layer are returned unchanged. */
 export function ioError(action: string, file: string, cause: unknown): WalError {
   if (cause instanceof WalError) return cause;
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = types.isNativeError(cause) ? cause.message : String(cause);
   const remedy = remedyOf(cause);
   const advice = remedy === null ? '' : `; ${remedy}`;
   if (isFull(cause))

@@ -8,6 +8,7 @@
  * corrupt, so only corruption that persists is reported.
  */
 import { join } from 'node:path';
+import { types } from 'node:util';
 import { corrupt, CorruptError, ioError, isMissing, WalError } from './errors.ts';
 import { readHardState } from './hard-state.ts';
 import { checkOwner, type Owner, type Ownership, readIdentity } from './identity.ts';
@@ -79,7 +80,9 @@ export class LogFollower {
           error instanceof CorruptError ? ++corruptReads < CORRUPT_READS_MAX : isMissing(error);
         if (mayBeTransient && attempts < READS_MAX) continue;
         this.#cursor = null;
-        throw error instanceof Error && 'errno' in error ? ioError('read', this.#directory, error) : error;
+        throw types.isNativeError(error) && 'errno' in error
+          ? ioError('read', this.#directory, error)
+          : error;
       } finally {
         await this.#closeUnused();
       }

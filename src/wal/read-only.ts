@@ -3,6 +3,7 @@
  * such as a snapshot of a volume.
  */
 import { join } from 'node:path';
+import { types } from 'node:util';
 import { asIndex, type Entry } from '../raft/types.ts';
 import { ioError, WalError } from './errors.ts';
 import { examine } from './examine.ts';
@@ -43,7 +44,7 @@ export async function readDirectory(directory: string, owner: Owner, reader: Log
       await release();
     }
   } catch (error) {
-    throw error instanceof Error && 'errno' in error ? ioError('read', directory, error) : error;
+    throw types.isNativeError(error) && 'errno' in error ? ioError('read', directory, error) : error;
   }
 }
 

@@ -1,4 +1,5 @@
 /** What `connect()` returns: the view of all keys, with leases, locks and elections. */
+import { brand } from '../../files/brand.ts';
 import {
   checked,
   checkFunction,
@@ -49,6 +50,10 @@ type Work<T> = (grant: Grant) => T | Promise<T>;
 export class Connection extends View<string, Bytes> implements AsyncDisposable {
   readonly #session: Session;
   readonly #holders = new Holders();
+
+  static {
+    brand(this, 'Connection');
+  }
 
   /** @internal Use {@link connect}. */
   constructor(session: Session) {

@@ -1,4 +1,5 @@
 /** The lease that `lease()` returns. */
+import { brand } from '../../files/brand.ts';
 import { showAs } from '../../common/shown.ts';
 import { checkedController } from '../signals.ts';
 import type { LeaseState } from './lease-state.ts';
@@ -18,6 +19,7 @@ export class UserLease implements Lease {
   #revocation: Promise<unknown> | undefined;
 
   static {
+    brand(this, 'Lease');
     showAs(this.prototype, ({ id, ttl }) => ({ id, ttl }));
   }
 
