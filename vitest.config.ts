@@ -24,7 +24,7 @@ const ISOLATED = [
   'src/cli/{check,cluster,command-tree,compiler-flags,program,recover,status}.test.ts',
   'src/cli/apply/{change-plan,replicated}.test.ts',
   'src/cli/{shell,target,transfer}/*.test.ts',
-  'src/embedded/{capacity,edges,replay,store,v8-limits}.test.ts',
+  'src/embedded/{capacity,directory,edges,replay,store,v8-limits}.test.ts',
   'src/server/{log,server}.test.ts',
   'src/server/{cluster,metrics,resp}/*.test.ts',
   'test/suites/unit/block-pages.test.ts',

@@ -10,7 +10,7 @@
  */
 import type { ConnectionOptions } from 'node:tls';
 import { isRecord } from '../common/arguments.ts';
-import { ambiguityWarning, classifyLocation } from '../common/location.ts';
+import { ambiguityWarning, classifyLocation, workingDirectory } from '../common/location.ts';
 import { tooOld } from '../common/runtime.ts';
 import { shown } from '../common/shown.ts';
 import { StoreError } from '../files/errors.ts';
@@ -78,7 +78,8 @@ export async function connect(
       process.emitWarning(ambiguityWarning(target, 'http://<host>:<port>'), {
         code: 'KVORUM_AMBIGUOUS_TARGET',
       });
-    backend = await (await import('./directory.ts')).openDirectory(target);
+    const base = workingDirectory();
+    backend = await (await import('./directory.ts')).openDirectory(target, base);
   } else {
     const urls = urlsOf(target);
     if (tls !== undefined && urls.some((url) => url.startsWith('http:')))

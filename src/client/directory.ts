@@ -10,7 +10,7 @@ import { callOf } from '../embedded/calls.ts';
 import { checkHeapReserve } from '../embedded/capacity.ts';
 import type { Core } from '../embedded/core.ts';
 import type { Visited } from '../embedded/scan.ts';
-import { open, type Store } from '../embedded/store.ts';
+import { openFrom, type Store } from '../embedded/store.ts';
 import { replyCodeOf } from './errors.ts';
 import { CommandError, StoreError } from '../files/errors.ts';
 import { toBuffer } from '../store/base/bytes.ts';
@@ -31,9 +31,10 @@ import { changesOf, DirectoryLeases } from './directory-leases.ts';
 
 const PAGE_KEYS_MAX = 1000;
 
-export async function openDirectory(directory: string): Promise<Backend> {
+/** `base`: the working directory when the path was given. */
+export async function openDirectory(directory: string, base: string = '.'): Promise<Backend> {
   try {
-    return new DirectoryBackend(await open(directory));
+    return new DirectoryBackend(await openFrom(base, directory));
   } catch (error) {
     if (!(error instanceof StoreError) || error.code !== 'LOCKED') throw error;
     // The message of `open` recommends options that `connect` does not have.

@@ -1,4 +1,5 @@
 /** What a connection shares with its views: the backend, and the work that `close()` ends or waits for. */
+import { handledIfGone } from '../common/closing.ts';
 import { RetryQueues } from '../common/retry-queues.ts';
 import type { Value } from '../common/value.ts';
 import type { Target } from '../common/watch.ts';
@@ -128,7 +129,7 @@ export class Session {
   }
 
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    return (this.#closing ??= handledIfGone(this.#close()));
   }
 
   async #close(): Promise<void> {

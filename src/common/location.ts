@@ -30,6 +30,15 @@ export function classifyLocation(text: string, hasCredentials = false): Location
   return mayBeHost && (text.includes('.') || !existsSync(text)) ? 'ambiguous' : 'directory';
 }
 
+/** Returns the directory that relative paths refer to now; `.` if it was deleted. */
+export function workingDirectory(): string {
+  try {
+    return process.cwd();
+  } catch {
+    return '.';
+  }
+}
+
 function isHost(text: string): boolean {
   return HOST_AND_PORT.test(text) || KNOWN_HOST.test(text) || isIP(text.replace(/^\[(.*)\]$/, '$1')) !== 0;
 }

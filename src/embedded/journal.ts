@@ -160,7 +160,7 @@ export class Journal {
 
   async #replay(machine: StateMachine, { skipRequests, snapshotCompression }: Settings): Promise<void> {
     const range = { applied: machine.appliedIndex, last: this.#wal.lastIndex };
-    const replay = new Replay(this.#directory, skipRequests, range);
+    const replay = new Replay(this.#directory, skipRequests, { ...range, guard: this.#wal.guard });
     await this.#replayLog(machine, replay).finally(() => replay.close());
     if (!replay.needsSnapshot) return;
     if (replay.hasSkipped)
@@ -232,7 +232,16 @@ export class Journal {
       await this.#work;
       if (last === null || last === undefined || this.#wal.lastIndex >= last.index) break;
     }
+    // Without a log, nothing else would notice a lost directory after the event loop was blocked.
+    if (!this.#logs && this.#wal.guard.isStale) await this.confirm();
     if (this.#failure !== null) throw this.#failure;
+  }
+
+  /** Rejects if the directory is gone, or another process has taken it over. */
+  confirm(): Promise<void> {
+    return this.#wal.guard.confirm().catch((error: unknown) => {
+      throw this.fail(error);
+    });
   }
 
   async #write(): Promise<void> {
@@ -305,6 +314,8 @@ export class Journal {
 
   /** Rejects all further writes. The contents of the disk are unknown until the directory is opened again. */
   fail(error: unknown): StoreError {
+    if (error instanceof WalError && error.code === 'WAL_GONE')
+      this.#failure ??= new StoreError('DISK', error.message, error);
     this.#failure ??=
       error instanceof WalError && error.code === 'WAL_LOCKED'
         ? new StoreError('LOCKED', error.message, error)
@@ -488,6 +499,8 @@ export function toStoreError(path: string, error: unknown): unknown {
         `${path} is open already, in this process or another; close it there first, wait for it with the option lockTimeout, or read beside it with readOnly`,
         error,
       );
+    case 'WAL_GONE':
+      return new StoreError('DISK', error.message, error);
     case 'WAL_CORRUPT':
       return new StoreError('DAMAGED', `${path} is corrupt: ${error.message}`, error);
     default:

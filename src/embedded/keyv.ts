@@ -2,7 +2,8 @@
 import './check-runtime.ts';
 import { EventEmitter } from 'node:events';
 import type { StoreOptions } from './options.ts';
-import { open, type Store } from './store.ts';
+import { openFrom, type Store } from './store.ts';
+import { workingDirectory } from '../common/location.ts';
 import { shown } from '../common/shown.ts';
 
 const SHARED_WARNING = 'KVORUM_SHARED_ADAPTER';
@@ -26,6 +27,7 @@ export class KeyvKvorum extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for the dialects on its built-in list. */
   readonly opts: { dialect: string } = { dialect: 'redis' };
   readonly #source: KeyvSource | string | StoreOptions;
+  readonly #base = workingDirectory();
   #opened: Promise<Store> | null = null;
   #namespace: string | undefined;
   /** Number of `error` listeners when the namespace was last set. */
@@ -101,7 +103,7 @@ export class KeyvKvorum extends EventEmitter {
       encoding: 'text',
     } as const;
     if (isOpen(this.#source)) return this.#source.view(options);
-    this.#opened ??= open(this.#source).catch((error: unknown) => {
+    this.#opened ??= openFrom(this.#base, this.#source).catch((error: unknown) => {
       // Do not cache the failure: by the next call, another process may have released the directory's lock.
       this.#opened = null;
       throw error;

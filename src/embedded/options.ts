@@ -3,11 +3,13 @@
  * and the expected values.
  */
 import { existsSync } from 'node:fs';
+import { isAbsolute, resolve } from 'node:path';
 import { isAddress, pathMistake } from '../formats/typing-mistakes.ts';
 import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
 import { isRecord } from '../common/arguments.ts';
 import type { Compression } from '../files/compression.ts';
 import { StoreError } from '../files/errors.ts';
+import { resolvedDirectory } from '../files/paths.ts';
 import { REQUEST_ID } from './replay.ts';
 
 /**
@@ -177,7 +179,8 @@ const MIB = 1024 * 1024;
 /** Maximum delay of a Node timer. */
 const MS_MAX = 2 ** 31 - 1;
 
-export function settingsOf(options: StoreOptions): Settings {
+/** `base`: the working directory when the options were given. */
+export function settingsOf(options: StoreOptions, base: string = '.'): Settings {
   // A URL or another object without options would silently open an in-memory store, whose data would be lost.
   if (!isRecord(options))
     throw new StoreError(
@@ -193,7 +196,7 @@ export function settingsOf(options: StoreOptions): Settings {
       'undefined',
       'a path; for a store in memory leave the option out, or add persistence: "none"',
     );
-  if (directory !== null) checkDirectory(directory);
+  if (directory !== null) checkDirectory(directory, base);
   const persistence = choice(
     options,
     'persistence',
@@ -202,10 +205,11 @@ export function settingsOf(options: StoreOptions): Settings {
   );
   if (persistence !== 'none' && directory === null)
     throw invalid('persistence', show(persistence), '"none" unless the option directory is set');
+  const readOnly = flag(options, 'readOnly', false);
   const settings: Settings = {
-    directory,
+    directory: directory === null ? null : pathOf(directory, base, readOnly),
     lockTimeout: whole(options, 'lockTimeout', 0, MS_MAX, 0),
-    readOnly: flag(options, 'readOnly', false),
+    readOnly,
     refreshInterval: whole(options, 'refreshInterval', 0, MS_MAX, 100),
     persistence,
     sync: choice(options, 'sync', ['always', 'interval', 'never'], 'always'),
@@ -250,12 +254,23 @@ const NAMES: readonly string[] = Object.keys(settingsOf({}));
  * Rejects a path that would silently create a store in the wrong place. An unusual name is accepted if it
  * exists.
  */
-function checkDirectory(directory: unknown): void {
+function checkDirectory(directory: unknown, base: string): void {
   if (typeof directory !== 'string' || directory === '')
     throw invalid('directory', show(directory), 'a path');
   const mistake = directoryMistake(directory);
-  if (mistake !== null && !existsSync(directory))
+  if (mistake !== null && !existsSync(under(base, directory)))
     throw new StoreError('INVALID_OPTION', `option directory: ${show(directory)} ${mistake}`);
+}
+
+/** A reader follows whichever store is at the path, so it keeps the symbolic links. */
+function pathOf(directory: string, base: string, readOnly: boolean): string {
+  const path = under(base, directory);
+  return readOnly ? path : resolvedDirectory(path);
+}
+
+/** Unlike `resolve`, does not throw if the working directory was deleted. */
+function under(base: string, directory: string): string {
+  return isAbsolute(base) ? resolve(base, directory) : directory;
 }
 
 function directoryMistake(directory: string): string | null {

@@ -19,6 +19,7 @@ import {
   type RequestSummary,
   stuckIn,
 } from '../wal/crash-marker.ts';
+import type { DirectoryGuard } from '../wal/storage.ts';
 import { StoreError } from '../files/errors.ts';
 
 /** `<entry>-<position>-<checksum>` */
@@ -39,12 +40,12 @@ export class Replay {
   constructor(
     directory: string,
     skips: readonly string[],
-    range: { readonly applied: number; readonly last: number } | null,
+    range: { readonly applied: number; readonly last: number; readonly guard?: DirectoryGuard } | null,
   ) {
     this.#directory = directory;
     this.#skips = skips;
     this.needsSnapshot = stuckIn(directory) !== null;
-    const file = markerFileIn(directory);
+    const file = markerFileIn(directory, range?.guard);
     this.#marker = new CrashMarker({
       file: range === null ? { ...file, write: () => {}, remove: () => {} } : file,
       runtime: `format ${FORMAT_MAX}, Node ${process.version}, heap ${heapBytes()}`,

@@ -6,6 +6,7 @@ import { types } from 'node:util';
 import { StateMachine } from '../store/state-machine.ts';
 import { beforeExit } from './before-exit.ts';
 import { StoreError } from '../files/errors.ts';
+import { resolvedFile } from '../files/paths.ts';
 import { GROUP, Journal, toStoreError } from './journal.ts';
 import { versionAfterRestore } from './log-version.ts';
 import type { Parts } from './parts.ts';
@@ -61,7 +62,10 @@ export class Snapshots {
   /** Writes a snapshot into the file. Without a file name, writes it into the store's directory. */
   async write(file?: string): Promise<SnapshotInfo> {
     this.#writer.check();
-    if (file !== undefined) return this.#exclusively(() => this.#write(file));
+    if (file !== undefined) {
+      const path = resolvedFile(file);
+      return { ...(await this.#exclusively(() => this.#write(path))), path: file };
+    }
     this.#writer.checkWritable();
     const { journal } = this.#parts;
     if (journal === null)
@@ -123,7 +127,8 @@ export class Snapshots {
   /** Replaces everything in the store with the contents of the file, or changes nothing. */
   async restore(file: string): Promise<void> {
     this.#writer.checkWritable();
-    await this.#exclusively(() => this.#restore(file));
+    const path = resolvedFile(file);
+    await this.#exclusively(() => this.#restore(path));
   }
 
   async #restore(file: string): Promise<void> {

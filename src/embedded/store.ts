@@ -33,10 +33,13 @@ import type { Transaction } from './atomic/transaction.ts';
 import { temporaryBytesMax } from './capacity.ts';
 import { ChangeNotifier } from './change-notifier.ts';
 import { clockOf, localClockOf } from './clock.ts';
+import { handledIfGone } from '../common/closing.ts';
+import { workingDirectory } from '../common/location.ts';
 import { Core } from './core.ts';
 import { StoreError } from '../files/errors.ts';
 import { evictionOrder } from './eviction.ts';
 import { exportFile } from '../files/export.ts';
+import { resolvedFile } from '../files/paths.ts';
 import { Follower } from './follower.ts';
 import { Journal, readJournal } from './journal.ts';
 import { firstEntry } from './log-version.ts';
@@ -112,7 +115,12 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
   const given = arguments.length === 0 ? {} : (directory as string | StoreOptions);
   if (typeof arguments[1] === 'object')
     throw new StoreError('INVALID_OPTION', 'open takes one argument; write open({ directory, …options })');
-  const settings = settingsOf(typeof given === 'string' ? { directory: given } : given);
+  return openFrom(workingDirectory(), given);
+}
+
+/** @internal Like {@link open}, for a path that was given while `base` was the working directory. */
+export async function openFrom(base: string, given: string | StoreOptions): Promise<Store> {
+  const settings = settingsOf(typeof given === 'string' ? { directory: given } : given, base);
   const heap = new LibraryCapacity();
   const machine = new StateMachine({ kind: 'heap', timed: settings.timestamps });
   if (settings.readOnly && settings.directory !== null) {
@@ -569,6 +577,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     this.#writer.check();
     await this.#writer.durable;
     await this.#parts.journal?.flush();
+    await this.#parts.journal?.confirm();
   }
 
   /**
@@ -609,7 +618,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   async load(file: string, format: ImportFormat | null = null): Promise<{ commands: number }> {
     this.#writer.check();
     checkNoMore('load', arguments[2], 'kvorum import has options');
-    const commands = await loadFile(file, format, this.#executor);
+    const commands = await loadFile(resolvedFile(file), format, this.#executor);
     await this.flush();
     return { commands };
   }
@@ -627,7 +636,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     const { sorted = false } = checked('export', options, ['sorted']);
     this.#writer.check();
     const sortingBytes = sorted ? temporaryBytesMax(this.#parts, this.#machine.bytes) : null;
-    return exportFile(this.#machine, this.#now(), file, format, sortingBytes);
+    const written = await exportFile(this.#machine, this.#now(), resolvedFile(file), format, sortingBytes);
+    return { ...written, path: file };
   }
 
   /** Returns the statistics of the store. */
@@ -651,7 +661,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    */
   close(): Promise<void> {
     if (this.#closing === null) this.#parts.notifier.end();
-    this.#closing ??= this.#close();
+    this.#closing ??= handledIfGone(this.#close());
     return this.#closing;
   }
 

@@ -21,6 +21,8 @@ import { FORMAT_MAX, FORMAT_OF } from '../store/entry-format.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
+import { resolvedDirectory } from '../files/paths.ts';
+import { checkClaim } from '../wal/setup.ts';
 import { markerFileIn } from '../wal/crash-marker.ts';
 import { atCallbackEnd } from '../transport/callback-end.ts';
 import { directStorage } from '../wal/direct-storage.ts';
@@ -203,6 +205,8 @@ export async function startServer(
 
 class Server {
   readonly #config: NodeConfig;
+  /** `dataDir`, resolved at the start. */
+  readonly #directory: string;
   readonly #onFatal: (error: unknown) => void;
   readonly #onBusy: () => void;
   readonly #logger: Logger;
@@ -260,6 +264,7 @@ class Server {
 
   constructor(config: NodeConfig, onFatal: (error: unknown) => void, onBusy: () => void) {
     this.#config = config;
+    this.#directory = resolvedDirectory(config.dataDir);
     this.#onFatal = onFatal;
     this.#onBusy = onBusy;
     this.#logger = newLogger(config, this.#console.timeline.logged);
@@ -273,7 +278,7 @@ class Server {
       const bound = httpUrlOf(this.#httpAddress);
       return this.#tls?.urlOf(bound, known) ?? bound;
     });
-    this.#metrics = new Metrics({ id: config.id, dataDir: config.dataDir, stage: () => this.#stage });
+    this.#metrics = new Metrics({ id: config.id, dataDir: this.#directory, stage: () => this.#stage });
     const logger: FastifyBaseLogger = this.#logger;
     this.#http = fastify({
       loggerInstance: logger,
@@ -287,7 +292,8 @@ class Server {
   }
 
   async start(): Promise<RunningServer> {
-    const { id, dataDir } = this.#config;
+    const { id } = this.#config;
+    const dataDir = this.#directory;
     this.#tls = await NodeTls.open(this.#config, this.#logger);
     this.#tls?.start(() => this.#ownUrl.get());
     await this.#backups.prepare(this.#config);
@@ -305,13 +311,16 @@ class Server {
         ? null
         : await joinOrBootstrap(this.#config, node, (stage) => (this.#stage = stage));
     if (beginning !== null) {
+      // The directory was not locked while this node waited for the others.
+      await checkClaim(dataDir, incarnation);
       // Saved before the log is created: this process may exit before all initial members are up, and the
       // next process then finds the cluster already bootstrapped.
       notes.beginsAt = beginning.configuration === null ? null : FORMAT_MAX;
       await notes.saved();
     }
     const { wal, recovered, selected } = await this.#openLog(beginning);
-    await removeBootstrapMarker(this.#config);
+    notes.guard = wal.guard;
+    await wal.guard.run(() => removeBootstrapMarker({ ...this.#config, dataDir }));
     const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
     const memoryBytes = this.#config.memory ?? defaultMemory(heapBytes());
@@ -336,7 +345,7 @@ class Server {
       bootstraps: notes.beginsAt === FORMAT_MAX,
       notes,
       crashes: {
-        file: markerFileIn(dataDir),
+        file: markerFileIn(dataDir, wal.guard),
         runtime: `kvorum ${VERSION}, Node ${process.version}, heap ${heapBytes()}`,
         skipRecords: selected,
       },
@@ -752,9 +761,9 @@ class Server {
 
   /** `beginning`: how the log begins in a new directory; `null` for a directory that is set up already. */
   async #openLog(beginning: InitialLog | null): Promise<OpenedWal> {
-    const { id, dataDir, fsync, fsyncIntervalMs, memory } = this.#config;
+    const { id, fsync, fsyncIntervalMs, memory } = this.#config;
     const opened = await Wal.open({
-      directory: dataDir,
+      directory: this.#directory,
       storage: { ...directStorage(memory ?? machineMemoryShare(), atCallbackEnd), every: systemClock.every },
       fsync,
       fsyncIntervalMs,

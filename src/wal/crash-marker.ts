@@ -17,6 +17,7 @@
 import { closeSync, constants, openSync, readFileSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { inheritOwnerSync } from './file-owner.ts';
+import { type DirectoryGuard, NO_GUARD } from './storage.ts';
 
 export const CRASH_MARKER_FILE = 'crash-marker';
 /**
@@ -176,7 +177,7 @@ export function describeCrash({ entry, request }: Pick<Crash, 'entry' | 'request
 }
 
 /** Errors are ignored: a full or read-only disk must not prevent a start. */
-export function markerFileIn(directory: string): MarkerFile {
+export function markerFileIn(directory: string, guard: DirectoryGuard = NO_GUARD): MarkerFile {
   const path = join(directory, CRASH_MARKER_FILE);
   let descriptor: number | null = null;
   const close = (): void => {
@@ -189,6 +190,7 @@ export function markerFileIn(directory: string): MarkerFile {
     write: (text, position) =>
       void attempt(() => {
         if (descriptor === null) {
+          if (!guard.isInPlace()) return;
           descriptor = openSync(path, constants.O_WRONLY | constants.O_CREAT, 0o600);
           inheritOwnerSync(path);
         }
@@ -197,7 +199,7 @@ export function markerFileIn(directory: string): MarkerFile {
     close,
     remove: () => {
       close();
-      attempt(() => rmSync(path, { force: true }));
+      if (guard.isInPlace()) attempt(() => rmSync(path, { force: true }));
     },
   };
 }

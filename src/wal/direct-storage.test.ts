@@ -97,8 +97,10 @@ function segmentFlags(directory: string): number[] {
   });
 }
 
-test('uses the thread pool on a small node, and on kernels that skip the sync of some direct writes', () => {
-  expect(directStorage(256 * 2 ** 20)).toBe(nodeStorage);
+test('uses the thread pool on a small node, and on kernels that skip the sync of some direct writes', async () => {
+  const file = await directStorage(256 * 2 ** 20).open(join(temporaryDirectory(), 'file'), 'create');
+  await file.close();
+  expect('canWriteDirect' in file).toBe(false);
   for (const kernel of ['6.15.0-3-generic', '6.16.2']) expect(hasDirectWrites(kernel)).toBe(false);
   for (const kernel of ['6.1.15', '5.15.0', '6.17.1'])
     expect(hasDirectWrites(kernel)).toBe(process.platform === 'linux');

@@ -24,9 +24,8 @@ import { getSystemErrorMessage, getSystemErrorName } from 'node:util';
 import { isAddressSpaceLimited } from '../memory/address-space.ts';
 import { invariant } from '../raft/types.ts';
 import { canWriteDirectIn, hasDirectWrites } from './direct-io.ts';
-import type { Lease } from './lease.ts';
-import { NodeFile, nodeStorage, openFile } from './node-storage.ts';
-import type { OnDurable, Storage } from './storage.ts';
+import { diskStorage, NodeFile } from './node-storage.ts';
+import type { DirectoryGuard, OnDurable, Storage } from './storage.ts';
 import { type NextTick, WRITE_BYTES_MAX, WriteThread } from './write-thread.ts';
 
 /** Writes before the thread starts, so that it delays no startup and takes no memory on an unused node. */
@@ -39,14 +38,13 @@ export function directStorage(
   memory: number,
   nextTick: NextTick = (task) => process.nextTick(task),
 ): Storage {
-  if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return nodeStorage;
+  if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return diskStorage();
   const shared: DirectWriteState = { writes: 0, thread: null, isSupported: true, nextTick };
+  const storage = diskStorage((path, handle, guard) => new DirectFile(path, handle, guard, shared));
   return {
-    ...nodeStorage,
-    open: (path, mode) =>
-      openFile(path, mode, (handle, lease) => new DirectFile(path, handle, lease, shared)),
+    ...storage,
     async lock(directory, onLost) {
-      const unlock = await nodeStorage.lock(directory, onLost);
+      const unlock = await storage.lock(directory, onLost);
       return () => disable(shared).then(unlock);
     },
   };
@@ -68,7 +66,7 @@ async function disable(shared: DirectWriteState): Promise<void> {
 
 class DirectFile extends NodeFile {
   readonly #fd: number;
-  readonly #lease: Lease | null;
+  readonly #guard: DirectoryGuard;
   readonly #shared: DirectWriteState;
   /** A second descriptor of the file, with the flags for direct writes. */
   #direct: FileHandle | null = null;
@@ -78,10 +76,10 @@ class DirectFile extends NodeFile {
   /** The direct write in flight. */
   #write: { readonly bytes: Uint8Array; readonly position: number; readonly done: OnDurable } | null = null;
 
-  constructor(path: string, handle: FileHandle, lease: Lease | null, shared: DirectWriteState) {
-    super(path, handle, lease);
+  constructor(path: string, handle: FileHandle, guard: DirectoryGuard, shared: DirectWriteState) {
+    super(path, handle, guard);
     this.#fd = handle.fd;
-    this.#lease = lease;
+    this.#guard = guard;
     this.#shared = shared;
   }
 
@@ -113,7 +111,7 @@ class DirectFile extends NodeFile {
     if (shared.writes < START_WRITES) shared.writes += 1;
     else this.#opening ??= this.#openDirect();
     const isSynced = this.#buffered.synced === this.#buffered.started;
-    if (this.#lease?.isStale === true) return false;
+    if (this.#guard.isStale) return false;
     return this.#direct !== null && isSynced && shared.thread?.isReady === true;
   }
 
@@ -142,7 +140,7 @@ class DirectFile extends NodeFile {
     this.#write = null;
     if (result === bytes.length) {
       // As after a sync: another process may have read the directory before the bytes were written.
-      if (this.#lease?.isStale === true) report(this.#lease.confirm(), done);
+      if (this.#guard.isStale) report(this.#guard.confirm(), done);
       else done(null);
       return;
     }

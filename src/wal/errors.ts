@@ -7,6 +7,7 @@ import { types } from 'node:util';
  * - `WAL_FOREIGN`: the directory belongs to another cluster, node or group.
  * - `WAL_FORMAT`: written in a format that this version can't read.
  * - `WAL_LOCKED`: another process has the directory open.
+ * - `WAL_GONE`: the directory was deleted, moved or replaced while it was open.
  * - `WAL_FULL`: no space left on the device. If the error is `retryable`, the log still works.
  * - `WAL_IO`: any other error of a file operation.
  * - `WAL_TOO_LARGE`: a batch or block exceeds its limit; nothing was written.
@@ -17,6 +18,7 @@ export type WalErrorCode =
   | 'WAL_FOREIGN'
   | 'WAL_FORMAT'
   | 'WAL_LOCKED'
+  | 'WAL_GONE'
   | 'WAL_FULL'
   | 'WAL_IO'
   | 'WAL_TOO_LARGE'

@@ -23,15 +23,21 @@
  *
  * On a local file system, the lock is a socket (lock.ts). There the file exists only while a process on
  * another machine requests the directory, over NFS for example. The owner checks whether the file exists.
+ *
+ * The owner also loses a directory that is no longer at its path (anchor.ts). It looks twice per check
+ * interval, and before each operation that uses the path. Writes to open files rely on a look that is at
+ * most one interval old, so they cost no system call.
  */
 import { randomBytes } from 'node:crypto';
 import { constants, rmSync } from 'node:fs';
 import { open, readFile, unlink } from 'node:fs/promises';
 import { uptime } from 'node:os';
 import { join } from 'node:path';
+import { realClock, sleep } from '../time/real-clock.ts';
+import { type Anchor, gone } from './anchor.ts';
 import { WalError, nullIfMissing } from './errors.ts';
 import { inheritOwner } from './file-owner.ts';
-import { realClock, sleep } from '../time/real-clock.ts';
+import type { DirectoryGuard } from './storage.ts';
 
 const FILE = 'lease';
 const NAME_BYTES = 16;
@@ -53,6 +59,8 @@ const NEVER: ClockReading = { monotonic: -Infinity, uptime: -Infinity };
 
 export interface LeaseOptions {
   readonly directory: string;
+  /** Holds the directory. */
+  readonly anchor: Anchor;
   /** Whether other machines may own the directory, or there is no other lock. */
   readonly shared: boolean;
   /** Whether anything besides the lease file suggests that another process owns the directory. */
@@ -66,12 +74,12 @@ export interface LeaseOptions {
    * directory.
    */
   readonly traces: readonly string[];
-  /** Called when another process has taken over the directory. */
+  /** Called when another process has taken over the directory, or it is gone. */
   readonly onLost: (error: WalError) => void;
   readonly checkIntervalMs: number;
 }
 
-export class Lease {
+export class Lease implements DirectoryGuard {
   readonly #options: LeaseOptions;
   readonly #path: string;
   readonly #name = randomBytes(NAME_BYTES).toString('hex');
@@ -79,6 +87,11 @@ export class Lease {
   #count = 0;
   /** The last time at which this process was certain that no other process owned the directory. */
   #confirmedAt = NEVER;
+  /** When the directory was last found at its path, on the monotonic clock. */
+  #foundAt = -Infinity;
+  #isLooking = false;
+  #isReleased = false;
+  #ticks = 0;
   #stopChecks: (() => void) | undefined;
   #checking: Promise<void> | null = null;
   #lost: WalError | null = null;
@@ -95,36 +108,93 @@ export class Lease {
       const seenAt = await lease.#acquire();
       if (seenAt === null) continue;
       lease.#confirmedAt = seenAt;
-      lease.#stopChecks = realClock.every(
-        options.checkIntervalMs,
-        () => void lease.#check().catch(() => undefined),
-      );
+      lease.#foundAt = seenAt.monotonic;
+      lease.#stopChecks = realClock.every(options.checkIntervalMs / 2, () => void lease.#tick());
       return lease;
     }
   }
 
-  /** Whether {@link confirm} must be called before the next write or acknowledgement. */
   get isStale(): boolean {
+    if (this.#lost !== null) return true;
+    const time = realClock.now();
+    return time - this.#foundAt >= this.#options.checkIntervalMs || this.#hasExpired(time);
+  }
+
+  /** Whether another process may have waited long enough to take over. */
+  #hasExpired(time: number = realClock.now()): boolean {
     const { shared, checkIntervalMs } = this.#options;
     const { monotonic, uptime: up } = this.#confirmedAt;
     const trustedMs = TRUSTED_CHECKS * checkIntervalMs;
-    if (realClock.now() - monotonic >= trustedMs) return true;
+    if (time - monotonic >= trustedMs) return true;
     // Reading the uptime takes 15 µs, little compared to a write to a file server. A local disk is suspended
     // with its machine, so the monotonic clock is enough.
     return shared && uptimeMs() - up >= trustedMs;
   }
 
-  /** Resolves when this process is certain to own the directory; rejects with `WAL_LOCKED` if it does not. */
   async confirm(): Promise<void> {
-    while (this.#lost === null && this.isStale) await this.#check();
+    await this.#look();
+    await this.#renew();
     if (this.#lost !== null) throw this.#lost;
+  }
+
+  async run<T>(operation: () => Promise<T>): Promise<T> {
+    if (this.#hasExpired()) await this.#renew();
+    try {
+      return await this.#inPlace(operation);
+    } catch (error) {
+      // The directory may have disappeared during the operation.
+      await this.#look();
+      throw this.#lost ?? error;
+    }
+  }
+
+  isInPlace(): boolean {
+    return this.#lost === null && this.#options.anchor.isInPlaceSync();
+  }
+
+  async require(path: string): Promise<void> {
+    await this.run(() => this.#options.anchor.add(path)).catch(nullIfMissing);
+  }
+
+  async #renew(): Promise<void> {
+    while (this.#lost === null && !this.#isReleased && this.#hasExpired()) await this.#check();
+  }
+
+  /**
+   * Starts the operation if the directory is at its path. On a local disk, no other code of this process runs
+   * in between. A file server may not reply, so the event loop does not wait for it.
+   */
+  async #inPlace<T>(operation: () => Promise<T>): Promise<T> {
+    const { directory, shared, anchor } = this.#options;
+    const startedAt = realClock.now();
+    if (shared ? await anchor.isInPlace() : anchor.isInPlaceSync()) this.#foundAt = startedAt;
+    else this.#lose(gone(directory));
+    if (this.#lost !== null) throw this.#lost;
+    return operation();
+  }
+
+  /** Looks whether the directory is at its path. Never rejects. */
+  #look(): Promise<void> {
+    return this.#inPlace(() => Promise.resolve()).catch(() => undefined);
+  }
+
+  /** Alternates between a look and a whole check. They do not pile up while a file server is silent. */
+  async #tick(): Promise<void> {
+    this.#ticks += 1;
+    if (this.#ticks % 2 === 0) return this.#check().catch(() => undefined);
+    if (this.#isLooking) return;
+    this.#isLooking = true;
+    await this.#look();
+    this.#isLooking = false;
   }
 
   /** Releases the directory. */
   async release(): Promise<void> {
+    this.#isReleased = true;
     this.#stopChecks?.();
     await this.#checking?.catch(() => undefined);
-    if (this.#lost === null && this.#isOurs(await readLease(this.#options.directory).catch(() => null)))
+    if (this.#lost !== null || !(await this.#options.anchor.isInPlace())) return;
+    if (this.#isOurs(await readLease(this.#options.directory).catch(() => null)))
       await unlink(this.#path).catch(() => undefined);
   }
 
@@ -133,7 +203,7 @@ export class Lease {
    * done, because a dead socket makes no other process wait.
    */
   abandon(): void {
-    if (!this.#options.shared || this.isStale) return;
+    if (!this.#options.shared || this.#hasExpired() || !this.isInPlace()) return;
     try {
       for (const path of [...this.#options.traces, this.#path]) rmSync(path, { force: true });
     } catch {
@@ -177,10 +247,11 @@ export class Lease {
   async #checkNow(): Promise<void> {
     const { directory, shared, isUntouched } = this.#options;
     const startedAt = now();
-    const found = await readLease(directory);
+    const found = await this.#inPlace(() => readLease(directory));
     if (this.#lost !== null) return;
     // Another process may have taken the directory and released it again.
-    if (found === null && this.isStale && !(await isUntouched())) return this.#lose();
+    if (found === null && this.#hasExpired() && !(await isUntouched()))
+      return this.#lose(takenOver(directory));
     if (found === null && !shared) {
       this.#count = 0;
       this.#confirmedAt = startedAt;
@@ -189,22 +260,18 @@ export class Lease {
     const ours = this.#isOurs(found);
     if (ours) this.#confirmedAt = startedAt;
     // The other process may have waited long enough to take over.
-    else if (found !== null && this.isStale) return this.#lose();
-    if (ours && !shared && this.#count >= TAKEOVER_CHECKS) await unlink(this.#path);
+    else if (found !== null && this.#hasExpired()) return this.#lose(takenOver(directory));
+    if (ours && !shared && this.#count >= TAKEOVER_CHECKS) await this.#inPlace(() => unlink(this.#path));
     else await this.#write();
-    if (!ours && found !== null && this.isStale) this.#lose();
+    if (!ours && found !== null && this.#hasExpired()) this.#lose(takenOver(directory));
   }
 
-  #lose(): void {
-    const { directory, onLost } = this.#options;
+  #lose(error: WalError): void {
+    if (this.#lost !== null) return;
     this.#confirmedAt = NEVER;
-    this.#lost = new WalError(
-      'WAL_LOCKED',
-      `${directory}: another process has taken over this data directory while this one was stalled; ` +
-        'make sure that only one process is started for it',
-    );
+    this.#lost = error;
     this.#stopChecks?.();
-    onLost(this.#lost);
+    this.#options.onLost(error);
   }
 
   #isOurs(found: string | null): boolean {
@@ -227,7 +294,9 @@ export class Lease {
    * file makes the content visible to other machines.
    */
   async #write(flags = 0): Promise<void> {
-    const file = await open(this.#path, constants.O_CREAT | constants.O_WRONLY | flags, 0o600);
+    const file = await this.#inPlace(() =>
+      open(this.#path, constants.O_CREAT | constants.O_WRONLY | flags, 0o600),
+    );
     try {
       this.#count += 1;
       await file.write(`${this.#name} ${String(this.#count).padStart(COUNT_DIGITS, '0')}\n`, 0);
@@ -261,6 +330,14 @@ export async function isRenewed(directory: string): Promise<boolean> {
 
 function readLease(directory: string): Promise<string | null> {
   return readFile(join(directory, FILE), 'latin1').catch(nullIfMissing);
+}
+
+function takenOver(directory: string): WalError {
+  return new WalError(
+    'WAL_LOCKED',
+    `${directory}: another process has taken over this data directory while this one was stalled; ` +
+      'make sure that only one process is started for it',
+  );
 }
 
 export function locked(directory: string): WalError {

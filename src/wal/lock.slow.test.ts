@@ -15,8 +15,9 @@ import os from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { WalError } from './errors.ts';
-import { isLocked, leaseOver, lockDirectory } from './lock.ts';
-import { nodeStorage } from './node-storage.ts';
+import { isLocked, lockDirectory } from './lock.ts';
+import { NodeFile } from './node-storage.ts';
+import { type DirectoryGuard, NO_GUARD } from './storage.ts';
 import { temporaryDirectory } from '../../test/support/temporary.ts';
 import { realClock } from '../time/real-clock.ts';
 
@@ -119,8 +120,17 @@ describe('the lock between machines', () => {
   const LOOK_MS = 20;
   const NFS = 0x6969;
   const lost: WalError[] = [];
+  /** Of the last lock that succeeded. */
+  let guard: DirectoryGuard = NO_GUARD;
+  const create = async (path: string): Promise<NodeFile> =>
+    new NodeFile(path, await fs.promises.open(path, 'w+'), guard);
   const lock = (): Promise<() => Promise<void>> =>
-    lockDirectory(directory, (error) => lost.push(error), LOOK_MS);
+    lockDirectory(
+      directory,
+      (error) => lost.push(error),
+      LOOK_MS,
+      (lease) => (guard = lease),
+    );
 
   /**
    * Time for which this process was frozen. Otherwise its clocks stand still, so that a busy machine does not
@@ -180,7 +190,7 @@ describe('the lock between machines', () => {
         const local = await onSharedStorage();
         await expect(lock()).rejects.toMatchObject(locked);
         expect(lost).toEqual([]);
-        await leaseOver(join(directory, 'x'))?.confirm();
+        await guard.confirm();
         await release();
         expect(readdirSync(directory)).not.toContain('lease');
         local();
@@ -223,14 +233,14 @@ describe('the lock between machines', () => {
       await onSharedStorage();
       const release = await lock();
       const path = join(directory, 'log');
-      const file = await nodeStorage.open(path, 'create');
+      const file = await create(path);
       await file.write([Buffer.from('mine')], 0);
       writeFileSync(join(directory, 'lease'), `${'b'.repeat(32)} 000000000001\n`);
       if (how === 'frozen') frozenMs = 60_000;
       else suspendedMs = 60_000;
       await expect(file.write([Buffer.from('late')], 0)).rejects.toMatchObject(locked);
       await expect(file.sync()).rejects.toMatchObject(locked);
-      await expect(nodeStorage.remove(path)).rejects.toMatchObject(locked);
+      await expect(guard.run(() => fs.promises.unlink(path))).rejects.toMatchObject(locked);
       expect(lost).toHaveLength(1);
       expect(readFileSync(path, 'latin1')).toBe('mine');
       await file.close();
@@ -242,7 +252,7 @@ describe('the lock between machines', () => {
   test('a stalled owner continues only if no other process has held the lock meanwhile', async () => {
     for (const other of [false, true]) {
       const release = await lock();
-      const file = await nodeStorage.open(join(directory, 'log'), 'create');
+      const file = await create(join(directory, 'log'));
       // A new owner removes the sockets that do not accept connections, and finally its own file.
       if (other) rmSync(join(directory, 'lock-1'));
       frozenMs += 60_000;

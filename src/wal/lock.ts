@@ -16,7 +16,7 @@
  */
 import { lstat, readdir, statfs, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
-import { dirname, join } from 'node:path';
+import { Anchor } from './anchor.ts';
 import { type WalError, nullIfMissing } from './errors.ts';
 import { inheritOwner } from './file-owner.ts';
 import { isRenewed, Lease, locked, CHECK_INTERVAL_MS } from './lease.ts';
@@ -36,20 +36,12 @@ const LOCAL_FILE_SYSTEMS: ReadonlySet<number> = new Set([
   0x858458f6, 0x4d44, 0x2011bab0, 0x7366746e,
 ]);
 
-/** Leases of this process by directory. */
-const leases = new Map<string, Lease>();
+/** The leases of this process. */
+const leases = new Set<Lease>();
 
 /** Called when the process ends without releasing its locks. */
 function abandonAll(): void {
-  for (const lease of leases.values()) lease.abandon();
-}
-
-/**
- * Returns the lease of the directory that contains the file; `null` if this process has not locked the
- * directory.
- */
-export function leaseOver(path: string): Lease | null {
-  return leases.get(dirname(path)) ?? null;
+  for (const lease of leases) lease.abandon();
 }
 
 /**
@@ -67,25 +59,31 @@ export async function isLocked(directory: string): Promise<boolean> {
   }
 }
 
-/** See `Storage.lock`. `checkIntervalMs`: milliseconds between two checks of the lease. */
+/**
+ * See `Storage.lock`. `checkIntervalMs`: milliseconds between two checks of the lease. `onTaken`: receives
+ * the lease.
+ */
 export async function lockDirectory(
   directory: string,
   onLost: (error: WalError) => void = () => undefined,
   checkIntervalMs: number = CHECK_INTERVAL_MS,
+  onTaken: (lease: Lease) => void = () => undefined,
 ): Promise<() => Promise<void>> {
   const { base, close } = await shortPathTo(directory);
-  const key = dirname(join(directory, 'lock'));
-  const undo = [close];
+  const anchor = new Anchor();
+  const undo = [close, () => anchor.close()];
   const release = async (): Promise<void> => {
     for (const step of undo.toReversed()) await step();
   };
   try {
+    await anchor.add(directory);
     const socket = await acquireSocket(directory, base);
     undo.push(socket.close);
     const others = async (): Promise<number[]> =>
       (await numbers(directory)).filter((number) => number !== socket.number);
     const lease = await Lease.take({
       directory,
+      anchor,
       shared: !socket.listens || (await isShared(directory)),
       othersSeen: async () => (await others()).length > 0,
       isUntouched: socket.isThere,
@@ -94,13 +92,14 @@ export async function lockDirectory(
       checkIntervalMs,
     });
     if (leases.size === 0) process.on('exit', abandonAll);
-    leases.set(key, lease);
+    leases.add(lease);
     undo.push(async () => {
       await lease.release();
-      leases.delete(key);
+      leases.delete(lease);
       if (leases.size === 0) process.off('exit', abandonAll);
     });
-    for (const other of await others()) await removeSocket(`${directory}/lock-${other}`);
+    for (const other of await others()) await lease.run(() => removeSocket(`${directory}/lock-${other}`));
+    onTaken(lease);
     return release;
   } catch (error) {
     await release();
@@ -136,8 +135,9 @@ async function acquireSocket(directory: string, base: string): Promise<Socket> {
       await closed(server);
       throw error;
     }
-    const path = `${directory}/lock-${number}`;
-    await inheritOwner(path);
+    await inheritOwner(`${directory}/lock-${number}`);
+    // The path that the server is bound to. On Linux, it follows a directory that is moved.
+    const path = `${base}/lock-${number}`;
     const made = await fileIdentity(path);
     const isThere = async (): Promise<boolean> => made !== null && made === (await fileIdentity(path));
     const close = async (): Promise<void> => {

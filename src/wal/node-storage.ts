@@ -4,71 +4,81 @@
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rename, stat, unlink, type FileHandle } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
+import { realClock } from '../time/real-clock.ts';
 import { readFromDisk } from './direct-io.ts';
 import { inheritOwner } from './file-owner.ts';
 import { spaceOf } from './file-system-space.ts';
-import type { Lease } from './lease.ts';
-import { leaseOver, lockDirectory } from './lock.ts';
-import { BLOCK_BYTES, type OpenMode, type Storage, type StorageFile } from './storage.ts';
-import { realClock } from '../time/real-clock.ts';
+import { lockDirectory } from './lock.ts';
+import {
+  BLOCK_BYTES,
+  type DirectoryGuard,
+  NO_GUARD,
+  type OpenMode,
+  type Storage,
+  type StorageFile,
+} from './storage.ts';
 
 const FLAGS: Readonly<Record<OpenMode, string>> = { read: 'r', update: 'r+', create: 'w+' };
 /** Maximum bytes of a single read or write. The limit of the kernel is just below 2 GiB. */
 const TRANSFER_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * The real disk. In a directory locked by this process, files are changed only while the lease is confirmed.
+ * Returns the real disk. A directory that is locked through it is used only while its guard allows that.
+ *
+ * Each log needs its own storage: after a directory is deleted, this process can lock a new one at the same
+ * path, and the guard of that one must not admit the old log.
  */
-export const nodeStorage: Storage = {
-  blockBytes: BLOCK_BYTES,
-  makeDirectory: (path) => makeDirectory(resolve(path)),
-  list: (path) => readdir(path),
-  open: (path, mode) => openFile(path, mode, (handle, lease) => new NodeFile(path, handle, lease)),
-  readFromDisk,
-  async rename(from, to) {
-    await confirmed(leaseOver(from));
-    await rename(from, to);
-  },
-  async remove(path) {
-    await confirmed(leaseOver(path));
-    await unlink(path);
-  },
-  syncDirectory,
-  async freeBytes(directory) {
-    return (await spaceOf(directory))?.freeBytes ?? Number.MAX_SAFE_INTEGER;
-  },
-  lock: (directory, onLost) => lockDirectory(directory, onLost),
-  every: (periodMs, task) => realClock.every(periodMs, task),
-  random: randomBytes,
-};
-
-export async function openFile(
-  path: string,
-  mode: OpenMode,
-  wrap: (handle: FileHandle, lease: Lease | null) => StorageFile,
-): Promise<StorageFile> {
-  const lease = leaseOver(path);
-  if (mode !== 'read') await confirmed(lease);
-  const handle = await open(path, FLAGS[mode], 0o600);
-  if (mode === 'create') await inheritOwner(path);
-  return wrap(handle, lease);
+export function diskStorage(
+  wrap: (path: string, handle: FileHandle, guard: DirectoryGuard) => StorageFile = (path, handle, guard) =>
+    new NodeFile(path, handle, guard),
+): Storage {
+  const guards = new Map<string, DirectoryGuard>();
+  const keyOf = (directory: string): string => dirname(join(directory, 'file'));
+  const guardOf = (directory: string): DirectoryGuard => guards.get(keyOf(directory)) ?? NO_GUARD;
+  return {
+    blockBytes: BLOCK_BYTES,
+    makeDirectory: (path) => makeDirectory(resolve(path)),
+    list: (path) => guardOf(path).run(() => readdir(path)),
+    async open(path, mode) {
+      const guard = guardOf(dirname(path));
+      const handle = await guard.run(() => open(path, FLAGS[mode], 0o600));
+      if (mode === 'create') await inheritOwner(path);
+      return wrap(path, handle, guard);
+    },
+    readFromDisk,
+    rename: (from, to) => guardOf(dirname(from)).run(() => rename(from, to)),
+    remove: (path) => guardOf(dirname(path)).run(() => unlink(path)),
+    syncDirectory: (path) => guardOf(path).run(() => syncDirectory(path)),
+    async freeBytes(directory) {
+      return (await spaceOf(directory))?.freeBytes ?? Number.MAX_SAFE_INTEGER;
+    },
+    async lock(directory, onLost) {
+      const key = keyOf(directory);
+      const unlock = await lockDirectory(directory, onLost, undefined, (lease) => guards.set(key, lease));
+      return () => {
+        guards.delete(key);
+        return unlock();
+      };
+    },
+    guardOf,
+    every: (periodMs, task) => realClock.every(periodMs, task),
+    random: randomBytes,
+  };
 }
 
-/** Waits until the lease is confirmed. Rarely waits, because the lease is checked in the background. */
-async function confirmed(lease: Lease | null): Promise<void> {
-  if (lease?.isStale === true) await lease.confirm();
-}
+/** The real disk, for everything but an open log. */
+export const nodeStorage: Storage = diskStorage();
 
 export class NodeFile implements StorageFile {
   readonly path: string;
   readonly #handle: FileHandle;
-  readonly #lease: Lease | null;
+  readonly #guard: DirectoryGuard;
 
-  constructor(path: string, handle: FileHandle, lease: Lease | null) {
+  constructor(path: string, handle: FileHandle, guard: DirectoryGuard) {
     this.path = path;
     this.#handle = handle;
-    this.#lease = lease;
+    this.#guard = guard;
   }
 
   async read(buffer: Uint8Array, position: number): Promise<number> {
@@ -83,7 +93,7 @@ export class NodeFile implements StorageFile {
   }
 
   async write(buffers: readonly Uint8Array[], position: number): Promise<void> {
-    if (this.#lease?.isStale === true) await this.#lease.confirm();
+    if (this.#guard.isStale) await this.#guard.confirm();
     let rest = buffers.filter((buffer) => buffer.length > 0);
     for (let at = position; rest.length > 0; ) {
       const written = await this.#writeSome(rest, at);
@@ -108,7 +118,7 @@ export class NodeFile implements StorageFile {
   async sync(): Promise<void> {
     await this.#handle.datasync();
     // The bytes are not acknowledged if another process may have read the directory before they were written.
-    if (this.#lease?.isStale === true) await this.#lease.confirm();
+    if (this.#guard.isStale) await this.#guard.confirm();
   }
 
   async size(): Promise<number> {

@@ -10,7 +10,7 @@
  */
 import { join } from 'node:path';
 import { asIndex, asTerm, type Entry, type HardState } from '../raft/types.ts';
-import { corrupt, ioError } from './errors.ts';
+import { corrupt, ioError, nullIfMissing } from './errors.ts';
 import { HardStateFiles, isHardStateFile } from './hard-state.ts';
 import {
   checkOwner,
@@ -23,6 +23,7 @@ import {
   type Identity,
   type Owner,
 } from './identity.ts';
+import { gone } from './anchor.ts';
 import { nodeStorage } from './node-storage.ts';
 import { batchBytes, BatchEncoder } from './record.ts';
 import {
@@ -75,6 +76,14 @@ export async function claimDirectory({
   } catch (error) {
     throw ioError('claim', directory, error);
   }
+}
+
+/** Rejects with `WAL_GONE` unless the directory still has the claim that {@link claimDirectory} returned. */
+export async function checkClaim(directory: string, incarnation: string): Promise<void> {
+  const found = await readClaim(nodeStorage, directory).catch((error: Error) =>
+    nullIfMissing(error.cause ?? error),
+  );
+  if (found?.incarnation !== incarnation) throw gone(directory);
 }
 
 /** Claims a directory that is already locked. */

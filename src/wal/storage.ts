@@ -63,6 +63,29 @@ export interface StorageFile {
  */
 export type OpenMode = 'read' | 'update' | 'create';
 
+/** Tells whether a locked directory is still at its path. Rejections have `WAL_GONE` or `WAL_LOCKED`. */
+export interface DirectoryGuard {
+  /** Whether {@link confirm} must be called before the next write or acknowledgement. */
+  readonly isStale: boolean;
+  /** Resolves when a recent check has found that this process owns the directory. */
+  confirm(): Promise<void>;
+  /** Checks the directory now, and then starts an operation that uses its path. */
+  run<T>(operation: () => Promise<T>): Promise<T>;
+  /** Checks the directory now, synchronously. */
+  isInPlace(): boolean;
+  /** From now on, the directory also counts as gone without this file. Does nothing if it is missing. */
+  require(path: string): Promise<void>;
+}
+
+/** For a directory that is not locked, or can't disappear. */
+export const NO_GUARD: DirectoryGuard = {
+  isStale: false,
+  confirm: () => Promise.resolve(),
+  run: (operation) => operation(),
+  isInPlace: () => true,
+  require: () => Promise.resolve(),
+};
+
 export interface Storage {
   /** Bytes that a torn write may destroy together: a multiple of a sector, and at most `BLOCK_BYTES`. */
   readonly blockBytes: number;
@@ -85,10 +108,12 @@ export interface Storage {
   /**
    * Makes this process the only user of the directory until the returned function is called or the process
    * ends in any way. Rejects with `WAL_LOCKED` if another process has the lock. `onLost`: called when another
-   * machine has taken over the directory because this process was frozen. From then on, nothing can be
-   * written to the directory.
+   * machine has taken over the directory because this process was frozen, or when the directory is gone.
+   * From then on, nothing can be written to the directory.
    */
   lock(directory: string, onLost?: (error: WalError) => void): Promise<() => Promise<void>>;
+  /** Returns the guard of a directory that was locked through this storage. */
+  guardOf?(directory: string): DirectoryGuard;
   /**
    * Calls `task` every `periodMs` milliseconds until the returned function is called. Does not keep the
    * process alive.

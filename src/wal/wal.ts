@@ -7,7 +7,7 @@
  * 0000000000000007-0000000000041201.log   segments: sequence and first index  segment.ts, record.ts
  * snapshot-0000000000041000-9a1b22c3.snap index and checksum                  snapshots.ts, snapshot-file.ts
  * torn-….copy, lost-….copy, ….damaged     set aside by recovery               repair.ts
- * lock-1, lease                           held while a process is running     lock.ts, lease.ts
+ * lock-1, lease                           held while a process is running     lock.ts, lease.ts, anchor.ts
  * ….tmp, ….part                           unfinished; removed by the next successful startup
  * crash-marker                            entry being replayed, crash count   crash-marker.ts
  * ```
@@ -49,15 +49,15 @@ import {
 } from '../raft/types.ts';
 import { ioError, isMissing, failedTo } from './errors.ts';
 import type { HardStateFiles } from './hard-state.ts';
-import type { Identity } from './identity.ts';
+import { type Identity, IDENTITY_FILE } from './identity.ts';
 import type { LogIndex } from './log-index.ts';
-import { nodeStorage } from './node-storage.ts';
+import { diskStorage } from './node-storage.ts';
 import type { Position } from './record.ts';
 import { clearSlot, readEntries } from './segment.ts';
 import { removeAll } from './setup.ts';
 import type { SnapshotState } from './snapshot-file.ts';
 import type { Snapshots, SnapshotId, SnapshotReader, SnapshotReceiver, SnapshotWriter } from './snapshots.ts';
-import type { OnDurable, Storage } from './storage.ts';
+import { type DirectoryGuard, NO_GUARD, type OnDurable, type Storage } from './storage.ts';
 import { type Append, Appender } from './appender.ts';
 import { type OpenDirectory, openDirectory } from './open.ts';
 import { segmentBytesOf, type WalOptions } from './options.ts';
@@ -82,6 +82,8 @@ export class Wal {
   readonly segmentBytes: number;
   /** The disk space that the smallest append can take. */
   readonly blockBytes: number;
+  /** For other code that uses the directory, or acknowledges something without an append. */
+  readonly guard: DirectoryGuard;
   readonly #storage: Storage;
   readonly #directory: string;
   readonly #hardState: HardStateFiles;
@@ -96,7 +98,13 @@ export class Wal {
   /** See {@link hold}. */
   #held = { after: asIndex(0), bytesMax: 0 };
 
-  private constructor(options: WalOptions, opened: OpenDirectory, unlock: () => Promise<void>) {
+  private constructor(
+    options: WalOptions,
+    opened: OpenDirectory,
+    guard: DirectoryGuard,
+    unlock: () => Promise<void>,
+  ) {
+    this.guard = guard;
     this.identity = opened.identity;
     this.segmentBytes = segmentBytesOf(options);
     this.#storage = opened.storage;
@@ -115,7 +123,7 @@ export class Wal {
    * nothing is open.
    */
   static async open(options: WalOptions): Promise<OpenedWal> {
-    const storage = options.storage ?? nodeStorage;
+    const storage = options.storage ?? diskStorage();
     const { directory } = options;
     segmentBytesOf(options);
     let wal: Wal | null = null;
@@ -125,10 +133,15 @@ export class Wal {
       release = await storage.lock(directory, (error) => {
         if (wal !== null) wal.#appender.abort(error);
       });
+      const guard = storage.guardOf?.(directory) ?? NO_GUARD;
+      // Reveals a directory that is emptied. A new directory has this file only after it is set up.
+      const identityFile = join(directory, IDENTITY_FILE);
+      await guard.require(identityFile);
       const opened = await openDirectory(storage, options);
-      const starting = new Wal(options, opened, release);
+      const starting = new Wal(options, opened, guard, release);
       // From here on, closing the log releases everything.
       release = () => starting.close();
+      await guard.require(identityFile);
       const result = await starting.#start(opened);
       wal = starting;
       return result;
@@ -330,9 +343,21 @@ export class Wal {
     return this.#snapshots.purge(keep);
   }
 
-  /** Waits for all work in progress, records what is durable, and unlocks the directory. */
+  /**
+   * Waits for all work in progress, records what is durable, and unlocks the directory. Rejects if the
+   * directory is gone.
+   */
   close(): Promise<void> {
-    return this.#appender.close(() => this.#snapshots.close().then(() => this.#compacting), this.#unlock);
+    return this.#appender.close(
+      () => this.#snapshots.close().then(() => this.#compacting),
+      async () => {
+        try {
+          await this.guard.confirm();
+        } finally {
+          await this.#unlock();
+        }
+      },
+    );
   }
 
   /**

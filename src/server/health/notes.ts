@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { NodeId } from '../../raft/types.ts';
 import { type ClientAddress, clientAddressIn } from '../../transport/identity.ts';
 import { inheritOwner } from '../../wal/file-owner.ts';
+import { type DirectoryGuard, NO_GUARD } from '../../wal/storage.ts';
 
 const FILE = 'notes.json';
 
@@ -22,6 +23,8 @@ interface Content {
 }
 
 export class Notes {
+  /** The guard of the log, once that is open. */
+  guard: DirectoryGuard = NO_GUARD;
   readonly #path: string;
   readonly #clients: Map<string, ClientAddress>;
   #beginsAt: number | null;
@@ -128,9 +131,10 @@ export class Notes {
         divergedBackup: this.#divergedBackup,
       };
       try {
-        await writeFile(`${this.#path}.tmp`, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
+        const text = `${JSON.stringify(content)}\n`;
+        await this.guard.run(() => writeFile(`${this.#path}.tmp`, text, { mode: 0o600, flush: true }));
         await inheritOwner(`${this.#path}.tmp`);
-        await rename(`${this.#path}.tmp`, this.#path);
+        await this.guard.run(() => rename(`${this.#path}.tmp`, this.#path));
       } catch {
         // Ignored: the file holds only hints. A likely cause is a full disk, which has its own alarm.
       }
