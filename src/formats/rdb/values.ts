@@ -80,6 +80,13 @@ function unsupportedType(dump: Buffer): string | null {
   return known ? null : `is of kind ${kind} in format ${version}, unknown to this release`;
 }
 
+/** Whether a dump begins with a value type that only a newer server has. */
+export function hasUnknownEncoding(dump: string): boolean {
+  const kind = dump.charCodeAt(0);
+  if (kind <= KIND.stream2) return false;
+  return extentOf(kind, versionOf(Buffer.from(dump.slice(-FOOTER_BYTES), 'latin1'))) === undefined;
+}
+
 /**
  * Returns the oldest RDB version, from Redis 7.0 on, that has this value type. Covers the types that RESTORE
  * reads in every release, and those that DUMP writes.

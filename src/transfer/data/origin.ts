@@ -9,6 +9,7 @@ import type { Note } from '../reporter.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { forbidsDatabase, itemsOf, ReplyError, pipeline } from '../../resp-client/replies.ts';
 import { librariesOf, type Read, scan, sizeOf } from './scan.ts';
+import { inKnownEncodings } from './unknown-encodings.ts';
 import {
   entriesIn,
   entriesOfShards,
@@ -147,7 +148,8 @@ function scanned(
     async *entries(only) {
       yield* librariesOf(read);
       for (const place of places)
-        if (place.database === (only ?? place.database)) yield* scan(place.read, place.database);
+        if (place.database === (only ?? place.database))
+          yield* inKnownEncodings(place.read, scan(place.read, place.database));
       await verify?.();
     },
   };

@@ -1,7 +1,7 @@
-/** Reads keys by value: small ones as dumps, many at a time, and the others in pieces. */
+/** Reads keys by value: small ones in a known encoding as dumps, many at a time, and the others in pieces. */
 import { addingCommands, type Command, Rebuilder, restoreCommand } from '../../formats/commands.ts';
 import { areDefaultLimits } from '../../formats/pieces.ts';
-import { decode } from '../../formats/rdb/values.ts';
+import { decode, hasUnknownEncoding } from '../../formats/rdb/values.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
 import { Stream } from '../../store/types/stream.ts';
 import { STREAMS } from '../../formats/rdb/extents.ts';
@@ -53,7 +53,10 @@ export async function* readKeys(
     const isLarge = bytes > DUMP_BYTES_MAX;
     for (const { key, reply, expiresAt } of await readEach(read, isLarge ? 'EXISTS' : 'DUMP', keys, expiry)) {
       // A node also rejects the dump of a smaller value if it is short of memory.
-      const content = typeof reply === 'string' ? reply : await largeContent(new KeyReader(read, key));
+      const content =
+        typeof reply === 'string' && !hasUnknownEncoding(reply)
+          ? reply
+          : await largeContent(new KeyReader(read, key));
       if (content !== null)
         found.set(key, { key, expiresAt, toleranceMs, content, lacksMessages: false, ...NO_PRODUCERS });
     }

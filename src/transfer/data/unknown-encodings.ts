@@ -1,0 +1,69 @@
+/** Reads values whose dump has an encoding of a newer server, with the commands of their type instead. */
+import { CommandError } from '../../common/command-error.ts';
+import { Rebuilder } from '../../formats/commands.ts';
+import { type Entry, quoted } from '../../formats/format.ts';
+import { hasUnknownEncoding } from '../../formats/rdb/values.ts';
+import { ReplyError } from '../../resp-client/replies.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
+import { dumpOf } from '../../store/rdb/dump.ts';
+import { noReply } from '../../store/reply.ts';
+import { StateMachine } from '../../store/state-machine.ts';
+import { callOf } from '../../store/table.ts';
+import { KeyChanged, KeyReader } from './key-reader.ts';
+import { type LargeValue, largeValue } from './large-values.ts';
+import { type Read, unreadable } from './scan.ts';
+
+/** How often a key is read if clients keep replacing it. */
+const READS_MAX = 5;
+
+/** Replaces such dumps by ones that this release can decode. Those of unknown types stay as they are. */
+export async function* inKnownEncodings(read: Read, entries: AsyncIterable<Entry>): AsyncGenerator<Entry> {
+  for await (const entry of entries) {
+    if (entry.kind !== 'dump' || !hasUnknownEncoding(entry.dump)) yield entry;
+    else {
+      const dump = await readAgain(new KeyReader(read, entry.key));
+      if (dump !== null) yield { ...entry, dump };
+    }
+  }
+}
+
+/** Returns null if the key has been deleted. */
+async function readAgain(reader: KeyReader): Promise<string | null> {
+  const { key } = reader;
+  for (let reads = 0; reads < READS_MAX; reads++) {
+    const value = largeValue(reader, (await reader.call('TYPE', key)) as string);
+    if (value === null) return (await reader.call('DUMP', key)) as string | null;
+    try {
+      return await rebuild(key, value);
+    } catch (error) {
+      if (!(error instanceof KeyChanged)) throw error;
+    }
+  }
+  throw new CommandError(`${quoted(key)} was replaced during each of ${READS_MAX} reads; export again`);
+}
+
+/** Builds the value in an empty store, and returns its dump. Throws {@link KeyChanged}. */
+async function rebuild(key: string, value: LargeValue): Promise<string> {
+  const machine = new StateMachine();
+  const run = (commands: Iterable<readonly string[]>): void => {
+    for (const words of commands) {
+      const { command, args } = callOf(words);
+      let error = null as string | null;
+      // At the earliest time, no field has expired.
+      machine.beginEntry(machine.appliedIndex + 1, 1, FORMAT_OF.redis8);
+      machine.execute(command, args, { ...noReply, error: (text) => void (error = text) });
+      machine.endEntry();
+      if (error !== null) throw unreadable(key, new ReplyError(error));
+    }
+  };
+  const rebuilder = new Rebuilder(key);
+  for await (const piece of value.pieces()) run(rebuilder.add(piece));
+  run(rebuilder.end());
+  const frozen = machine.freeze();
+  const [built] = frozen;
+  frozen.close();
+  if (built === undefined) throw new KeyChanged();
+  const dump = dumpOf(built.image.value, 0);
+  if (dump === null) throw new CommandError(`${quoted(key)} is too large to be written as one value`);
+  return dump;
+}
