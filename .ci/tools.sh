@@ -11,7 +11,7 @@ BASIC_TOOLS=(git curl openssl procps python3 redis-server redis-tools netcat-ope
 declare -A PROGRAM_OF=(
   [chromium]=${CHROMIUM:-chromium} [e2fsprogs]=mkfs.ext4 [iproute2]=ip [netcat-openbsd]=nc [nginx-light]=nginx
   [openssh-client]=ssh [procps]=pgrep [redis-tools]=redis-cli [systemd]=systemd-notify
-  [systemd-container]=systemd-nspawn
+  [systemd-container]=systemd-nspawn [gnumeric]=ssconvert [xz-utils]=xz
 )
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }

@@ -150,8 +150,6 @@ test.each([
 });
 
 test.each([
-  '--file a --password hunter2',
-  '--file a --cluster-secret=hunter2',
   'status --url redis://joe:hunter2/hunter2@h:1',
   'status --url joe:hunter2@h',
   'repl joe:hunter2@h PING',

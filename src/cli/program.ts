@@ -22,7 +22,7 @@ import { addExamples, addSettings, firstSentenceOf } from './help.ts';
 import { applyCommand } from './apply/command.ts';
 import { initCommand } from './init/command.ts';
 import { flagsOf, jsonOption, type PrepareProcess, prepareWith } from './options.ts';
-import { redactArguments, redactUsageError } from './redact.ts';
+import { redactUsageError } from './redact.ts';
 import { shardCommand } from './shard/commands.ts';
 import { lockCommand, locksCommand, watchCommand } from './shell/commands.ts';
 import { type TargetFlags, withTargetOptions } from './target/options.ts';
@@ -43,10 +43,6 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
   const kvorum = program(prepare);
   if (checks) exitAsUnknown(kvorum);
   try {
-    if (/^--?file(?:=|$)/.test(argv[2] ?? ''))
-      throw new CommandError(
-        `--file is an option of repl; did you mean: kvorum repl ${redactArguments(argv.slice(2))}`,
-      );
     if (/^--config(?:=|$)|^[^-].*\.conf$/.test(argv[2] ?? ''))
       throw new CommandError('to start a node with a configuration file, run: kvorum serve <file>');
     if (argv[2] === 'start')

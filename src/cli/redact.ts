@@ -38,17 +38,3 @@ export function redact(text: string, { argv, env }: Pick<NodeJS.Process, 'argv' 
 export function redactUsageError(text: string): string {
   return redact(text).replace(/(unknown option '(?:-[\w-]+=|-[ap])).+'/s, "$1…'");
 }
-
-/** Returns a command line for a message, without the values of secret options. */
-export function redactArguments(args: readonly string[]): string {
-  const isSecret = (arg = ''): boolean => /^--(?:password|cluster-secret)$/.test(arg);
-  const shown = args.map((arg, at) => {
-    const [flag] = arg.split('=', 1);
-    return isSecret(args[at - 1])
-      ? '(redacted)'
-      : flag !== arg && isSecret(flag)
-        ? `${flag}=(redacted)`
-        : arg;
-  });
-  return shown.join(' ');
-}

@@ -609,11 +609,11 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   }
 
   /**
-   * Loads a file of another program: JSON, the binary formats, Redis snapshots, command files, or the
-   * manifest of an append-only file. The format is detected from the start of the file. Existing keys are
-   * overwritten. The whole file is checked before the first key is written, so a corrupt file changes nothing
-   * and rejects with `DAMAGED`. A failed command ends the load; the error reports how many commands were run
-   * before it. Resolves to the number of commands when all their writes are durable.
+   * Loads a file that {@link snapshot} wrote, JSON, CSV, the binary formats, Redis snapshots, command files,
+   * or the manifest of an append-only file. The format is detected from the start of the file. Existing keys
+   * are overwritten. The whole file is checked before the first key is written, so a corrupt file changes
+   * nothing and rejects with `DAMAGED`. A failed command ends the load; the error reports how many commands
+   * were run before it. Resolves to the number of commands when all their writes are durable.
    */
   async load(file: string, format: ImportFormat | null = null): Promise<{ commands: number }> {
     this.#writer.check();
@@ -626,13 +626,14 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   /**
    * Writes all current entries in a format of another program. Rejects with `INVALID_ARGUMENT` if the format
    * can't represent an entry. `sorted`: writes the entries in the order of their keys, for human readers.
-   * Sorting blocks the event loop, and rejects with `MEMORY` if the heap has no room for it.
+   * Sorting blocks the event loop, and rejects with `MEMORY` if the heap has no room for it. For `csv`,
+   * `warning` names the cells that a spreadsheet may change.
    */
   async export(
     file: string,
     format: Format,
     options: { sorted?: boolean | undefined } = {},
-  ): Promise<SnapshotInfo> {
+  ): Promise<SnapshotInfo & { readonly warning?: string }> {
     const { sorted = false } = checked('export', options, ['sorted']);
     this.#writer.check();
     const sortingBytes = sorted ? temporaryBytesMax(this.#parts, this.#machine.bytes) : null;

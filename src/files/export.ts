@@ -18,7 +18,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { isString, textOf, typeOf } from '../store/types/value.ts';
 import { nodeStorage } from '../wal/node-storage.ts';
 import { StoreError } from './errors.ts';
-import { checkFormat } from './load-source.ts';
+import { checkFormat } from './check-format.ts';
 import { nullIfMissing } from '../wal/errors.ts';
 import { nextTurn } from '../time/real-clock.ts';
 
@@ -117,7 +117,7 @@ export async function exportFile(
   file: string,
   format: Format,
   sortingBytes: number | null,
-): Promise<{ entries: number; path: string; bytes: number }> {
+): Promise<{ entries: number; path: string; bytes: number; warning?: string }> {
   checkFormat(format);
   const libraries = [...machine.meta.entries('libraries').values()];
   const encoder =
@@ -135,7 +135,9 @@ export async function exportFile(
       const what = `${file}: ${format} can't represent ${refused.message}`;
       throw new StoreError('INVALID_ARGUMENT', what, refused);
     });
-    return { entries: written - libraries.length, path: file, bytes: sink.bytes };
+    const info = { entries: written - libraries.length, path: file, bytes: sink.bytes };
+    const warning = encoder.warning?.() ?? null;
+    return warning === null ? info : { ...info, warning };
   } finally {
     frozen.close();
   }

@@ -6,13 +6,12 @@ import { createReadStream } from 'node:fs';
 import { open, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import {
-  FORMATS,
   formatNamed,
   IMPORT_FORMATS,
   type ImportFormat,
   unsupportedFileType,
   recognise,
-  RECOGNISED_BYTES,
+  FILE_TYPE_BYTES,
   type TextOptions,
 } from '../formats/format.ts';
 import { CorruptFile, FileError, Input } from '../formats/input.ts';
@@ -21,7 +20,9 @@ import { isManifest, manifestFiles } from '../formats/resp.ts';
 import { encodingIn, encodingNamed, inUtf8, lineAt } from '../formats/text.ts';
 import { toText } from '../store/base/bytes.ts';
 import { BACKUP_MAGIC, HEAD_MAGIC } from '../wal/snapshot-file.ts';
+import { checkFormat } from './check-format.ts';
 import { StoreError } from './errors.ts';
+import { checkLibrarySnapshot, snapshotAsRdb } from './snapshot-source.ts';
 
 const CHUNK_BYTES: number = 256 * 1024;
 const MANIFEST_BYTES_MAX: number = 1024 * 1024;
@@ -35,6 +36,8 @@ export interface Part {
   readonly isText: boolean;
   /** The encoding from which the file is converted to UTF-8; null: its bytes are read unchanged. */
   readonly encoding: string | null;
+  /** Whether the file is a snapshot of the library, which is converted to the format `rdb` as it is read. */
+  readonly isSnapshot: boolean;
 }
 
 export interface Source {
@@ -56,6 +59,10 @@ export async function sourceOf(
   if (given !== null) checkFormat(given, IMPORT_FORMATS);
   const file = (await manifestIn(name)) ?? name;
   const part = await partOf(file, text.encoding);
+  if (part.isSnapshot) {
+    checkOptions(file, 'rdb', text);
+    return { file: name, format: 'rdb', text, isManifest: false, parts: [part] };
+  }
   const start = await withInput(part, (input) => input.peek(MANIFEST_BYTES_MAX));
   const manifest =
     (given ?? 'resp') === 'resp' && formatNamed(file) !== 'csv' && isManifest(start.subarray(0, 4096));
@@ -123,23 +130,18 @@ async function formatOf(
   return (text.key ?? text.value) === undefined ? withInput(part, shapeOf) : 'jsonl';
 }
 
-/** Validates the format at run time, for callers without type checking. */
-export function checkFormat(format: ImportFormat, known: readonly ImportFormat[] = FORMATS): void {
-  if (!known.includes(format)) throw invalid(`format: ${format}; expected one of ${known.join(', ')}`);
-}
-
 async function partOf(file: string, given = 'utf-8'): Promise<Part> {
   const found = await stat(file);
   if (!found.isFile())
     throw invalid(
       `${file}: ${found.isDirectory() ? 'a directory' : 'a device or a pipe'}; expected a file, which can be read twice`,
     );
-  const raw = { file, end: found.size, isText: false, encoding: null };
-  const start = await withInput(raw, (input) => input.peek(RECOGNISED_BYTES));
-  if (start.toString('latin1').startsWith(HEAD_MAGIC))
-    throw invalid(
-      `${file}: a snapshot of a node or a store cannot be imported; use kvorum restore to create a cluster from it, or a store's restore() to read it`,
-    );
+  const raw = { file, end: found.size, isText: false, encoding: null, isSnapshot: false };
+  const start = await withInput(raw, (input) => input.peek(FILE_TYPE_BYTES));
+  if (start.toString('latin1').startsWith(HEAD_MAGIC)) {
+    await checkLibrarySnapshot(file);
+    return { ...raw, isSnapshot: true };
+  }
   if (start.toString('latin1').startsWith(BACKUP_MAGIC))
     throw invalid(
       `${file}: a backup cannot be loaded here; use kvorum restore to create a cluster from it, or kvorum import to copy its keys`,
@@ -176,7 +178,14 @@ export function inputOf(part: Part, advance: (bytes: number) => void = () => {})
   return new Input(file, encoding === null ? chunks : inUtf8(file, chunks, encoding));
 }
 
-async function* chunksOf({ file, end }: Part, advance: (bytes: number) => void): AsyncGenerator<Buffer> {
+async function* chunksOf(
+  { file, end, isSnapshot }: Part,
+  advance: (bytes: number) => void,
+): AsyncGenerator<Buffer> {
+  if (isSnapshot) {
+    yield* snapshotAsRdb(file);
+    return advance(end);
+  }
   if (end === 0) return;
   const stream = createReadStream(file, { highWaterMark: CHUNK_BYTES, end: end - 1 });
   for await (const chunk of stream as AsyncIterable<Buffer>) {
@@ -200,6 +209,7 @@ export async function trailingZerosAt({ file, end }: Part): Promise<number> {
 
 /** Describes an offset for a message. Lines are counted only here, so that valid files don't pay for it. */
 export async function describePosition(part: Part, offset: number): Promise<string> {
+  if (part.isSnapshot) return `byte ${offset} of its export as rdb`;
   if (!part.isText) return `byte ${offset}`;
   const input = inputOf(part);
   try {

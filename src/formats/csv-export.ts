@@ -18,6 +18,7 @@ import { valueOf } from '../store/rdb/restore.ts';
 import { Hash } from '../store/types/hash.ts';
 import { plainOf } from './entries.ts';
 import { type Encoder, type Entry, listed, quoted, type TextOptions, Unrepresentable } from './format.ts';
+import { SpreadsheetCheck } from './spreadsheet.ts';
 import { MARK, utf8Of } from './text.ts';
 
 /** The delimiters that an import detects automatically. */
@@ -65,6 +66,7 @@ export function csvEncoder(options: TextOptions): Encoder {
   const keyColumn = utf8Of(options.key ?? 'key');
   /** Null until the header is written. */
   let columns: readonly string[] | null = null;
+  const check = new SpreadsheetCheck();
   const header = (names: readonly string[]): string =>
     `${exportedHeader([keyColumn, ...names.map(escapeFormula)], delimiter)}\r\n`;
   return {
@@ -85,10 +87,14 @@ export function csvEncoder(options: TextOptions): Encoder {
       const bytes = Buffer.from(`${columns === null ? header(names) : ''}${row}\r\n`, 'latin1');
       checkSize(key, bytes.length);
       if (!isUtf8(bytes)) throw new Unrepresentable(`${quoted(key)}, which has bytes that are not UTF-8`);
+      const all = [keyColumn, ...names];
+      if (columns === null) check.add(all, all);
+      check.add(cells, all);
       columns = names;
       return bytes;
     },
     end: () => ({ tail: Buffer.from(columns === null ? header(['value']) : '', 'latin1'), head: null }),
+    warning: () => check.warning(),
   };
 }
 

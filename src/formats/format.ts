@@ -112,6 +112,8 @@ export interface Encoder {
    * known at the start.
    */
   end(): { readonly tail: Buffer; readonly head: Buffer | null };
+  /** Returns what the user should know about the entries so far; null if there is nothing. */
+  warning?(): string | null;
 }
 
 /** Returns the encoder of a format that has nothing before and after its entries. */
@@ -160,12 +162,38 @@ export function recognise(start: Uint8Array): ImportFormat | null {
   return TEXT_STARTS.find(([pattern]) => pattern.test(content))?.[1] ?? null;
 }
 
+/** Number of bytes at the start of a file that suffice for {@link unsupportedFileType}. */
+export const FILE_TYPE_BYTES = 512;
+/** A name of 100 bytes, the octal mode, and the magic number at byte 257. */
+const TAR_HEADER = /^.{100}[0-7 ]{7}\0.{149}ustar/s;
+
+/** The programs read the standard input, because some reject a file whose name has another extension. */
+function compressedWith(program: string): string {
+  return `compressed with ${program}; unpack it first: ${program} -dc < FILE > NEW_FILE`;
+}
+
 /** Magic numbers of files that users may mistake for importable ones. */
 const OTHERS: readonly (readonly [string, string])[] = [
-  ['\x1f\x8b', 'compressed with gzip; unpack it first'],
-  ['\x28\xb5\x2f\xfd', 'compressed with zstd; unpack it first'],
-  ['\xfd7zXZ', 'compressed with xz; unpack it first'],
-  ['BZh9', 'compressed with bzip2; unpack it first'],
+  ['\x1f\x8b', compressedWith('gzip')],
+  ['\x1f\x9d', 'compressed with compress; unpack it first: gzip -dc < FILE > NEW_FILE'],
+  ['\x28\xb5\x2f\xfd', compressedWith('zstd')],
+  // A skippable frame, with which pzstd begins.
+  ['\x50\x2a\x4d\x18', compressedWith('zstd')],
+  ['\xfd7zXZ', compressedWith('xz')],
+  ['\x5d\0\0', compressedWith('lzma')],
+  ...Array.from('123456789', (level) => [`BZh${level}`, compressedWith('bzip2')] as const),
+  ['\x04\x22\x4d\x18', compressedWith('lz4')],
+  ['\x02\x21\x4c\x18', compressedWith('lz4')],
+  ['LZIP\x01', compressedWith('lzip')],
+  ['\x89LZO', compressedWith('lzop')],
+  ['\xff\x06\0\0sNaPpY', 'compressed with Snappy; unpack it first'],
+  [
+    'VCS\x01',
+    'a snapshot that Valkey has compressed as a whole, as with rdbcompression lz4; run CONFIG SET rdbcompression yes and BGSAVE on a Valkey that has loaded it, and import the new snapshot',
+  ],
+  ['7z\xbc\xaf', 'a 7-Zip archive; unpack it first'],
+  ['Rar!\x1a', 'a RAR archive; unpack it first'],
+  ['PAR1\x15', 'a Parquet file; write the table as CSV'],
   ['PK\x03\x04', 'a ZIP archive or a workbook; unpack it, or save the sheet as CSV'],
   ['\xd0\xcf\x11\xe0', 'a file of Microsoft Office; save the sheet as CSV'],
   ['SQLite format 3', 'a database of SQLite; write the table as CSV'],
@@ -177,7 +205,10 @@ const OTHERS: readonly (readonly [string, string])[] = [
 
 /** Describes a file of a known but unsupported type, with the remedy; null for any other file. */
 export function unsupportedFileType(start: Buffer): string | null {
-  return OTHERS.find(([magic]) => start.toString('latin1').startsWith(magic))?.[1] ?? null;
+  const text = start.toString('latin1');
+  const found = OTHERS.find(([magic]) => text.startsWith(magic));
+  if (found !== undefined) return found[1];
+  return TAR_HEADER.test(text) ? 'a tar archive; unpack it first: tar -xf FILE' : null;
 }
 
 /** Other common file extensions. */

@@ -9,7 +9,9 @@
  * Unlike on a server, replies have no quotes or types, KEYS sorts its result, and DELETE replies OK instead
  * of a count.
  */
-import { stat } from 'node:fs/promises';
+import { realpath, stat } from 'node:fs/promises';
+import { basename } from 'node:path';
+import { isSnapshotName } from '../../wal/snapshots.ts';
 import { StoreError } from '../../files/errors.ts';
 import { listOf, checkSource } from '../../files/load.ts';
 import { type Source, sourceOf } from '../../files/load-source.ts';
@@ -24,6 +26,9 @@ import type { Listener, Outcome, ReplTarget } from './target.ts';
 import { toCommandError } from '../system-error.ts';
 import { utf8Of } from '../../formats/text.ts';
 
+/** `snapshot`: as the library's `snapshot()` writes it. */
+type SavedFormat = Format | 'snapshot';
+
 /** Autosave interval. */
 const SNAPSHOT_INTERVAL_MS: number = 5 * 60 * 1000;
 
@@ -34,7 +39,7 @@ export class FileTarget implements ReplTarget {
   readonly extraWords: readonly Described[];
   readonly #file: string;
   /** Format in which the file is saved; null if it is read-only. */
-  readonly #format: Format | null;
+  readonly #format: SavedFormat | null;
   readonly #store: Store;
   readonly #commands: StoreCommands;
   readonly #intervalMs: number;
@@ -47,10 +52,13 @@ export class FileTarget implements ReplTarget {
   #saving: Promise<void> = Promise.resolve();
   /** The last autosave error that was reported. The same error is reported only once. */
   #lastAutosaveError: string | null = null;
+  /** The warning about the file as it was last saved. The same warning is shown only once. */
+  #lastWarning: string | undefined;
+  #onNotice: Listener['onNotice'] = () => {};
   /** Whether the last command was an EXIT that could not save. */
   #warned = false;
 
-  private constructor(file: string, format: Format | null, store: Store, intervalMs: number) {
+  private constructor(file: string, format: SavedFormat | null, store: Store, intervalMs: number) {
     this.#file = file;
     this.#intervalMs = intervalMs;
     this.#format = format;
@@ -70,8 +78,11 @@ export class FileTarget implements ReplTarget {
       const source = await existing(file);
       const store = await open();
       if (source === null) return new FileTarget(file, formatNamed(file) ?? 'json', store, intervalMs);
-      await store.load(file, source.format);
-      const target = new FileTarget(file, savedFormat(source), store, intervalMs);
+      const format = savedFormat(source);
+      await (format === 'snapshot' ? store.restore(file) : store.load(file, source.format));
+      const target = new FileTarget(file, format, store, intervalMs);
+      if (format === 'snapshot' && isSnapshotName(basename(await realpath(file))))
+        target.#loss = `${file} is read-only, because it is named like a part of a store's directory; open that directory, or a copy with another name`;
       const extra = source.format === 'json' ? listOf((await checkSource(source)).leftOut) : '';
       if (extra !== '')
         target.#loss = `${file} is read-only, because saving would lose ${extra}; remove that to change the file`;
@@ -82,6 +93,7 @@ export class FileTarget implements ReplTarget {
   }
 
   async start({ onNotice }: Pick<Listener, 'onNotice'>): Promise<void> {
+    this.#onNotice = onNotice;
     if (this.#loss !== null) onNotice(utf8Of(this.#loss));
     this.#timer = setInterval(() => void this.#autosave(onNotice), this.#intervalMs).unref();
   }
@@ -156,6 +168,11 @@ export class FileTarget implements ReplTarget {
     await saved;
   }
 
+  #warn(warning: string | undefined): void {
+    if (warning !== undefined && warning !== this.#lastWarning) this.#onNotice(`warning: ${warning}`);
+    this.#lastWarning = warning;
+  }
+
   async #write(): Promise<void> {
     if (this.#loss !== null) throw new CommandError(this.#loss);
     if (this.#format === null)
@@ -163,7 +180,8 @@ export class FileTarget implements ReplTarget {
         `${this.#file} is a table, plain JSON or the manifest of an append-only file, which is read-only; load it with kvorum import`,
       );
     try {
-      await this.#store.export(this.#file, this.#format, { sorted: true });
+      if (this.#format === 'snapshot') await this.#store.snapshot(this.#file);
+      else this.#warn((await this.#store.export(this.#file, this.#format, { sorted: true })).warning);
     } catch (error) {
       if (!(error instanceof StoreError))
         throw toCommandError(error, (message) => `${this.#file} is not saved: ${message}`);
@@ -175,7 +193,8 @@ export class FileTarget implements ReplTarget {
 }
 
 /** Returns null for a file that is read-only, because saving would not keep its layout. */
-function savedFormat({ format, isManifest }: Source): Format | null {
+function savedFormat({ format, isManifest, parts }: Source): SavedFormat | null {
+  if (!isManifest && parts[0]?.isSnapshot === true) return 'snapshot';
   return isManifest || format === 'object' || format === 'jsonl' || format === 'csv' ? null : format;
 }
 

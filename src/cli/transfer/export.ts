@@ -75,13 +75,19 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
     progress.end();
   }
   const others = [...origin.sizes].filter(([database]) => database !== (only ?? database));
+  const warning = encoder.warning?.() ?? undefined;
   if (options.json === true) {
     const otherDatabases = others.map(([database, keys]) => ({ database, keys }));
     const isPointInTime = origin.caveat === null;
-    return print(options, { file, format, entries: written, leftOut, otherDatabases, isPointInTime }, []);
+    return print(
+      options,
+      { file, format, entries: written, leftOut, otherDatabases, isPointInTime, warning },
+      [],
+    );
   }
   // Goes to stderr, because stdout may carry the data.
   note(`${file} (${format}): ${written} entries were written`);
+  if (warning !== undefined) note(`warning: ${warning}`);
   if (leftOut.count > 0) note(`left out: ${listOf(leftOut)}`);
   if (others.length > 0)
     note(

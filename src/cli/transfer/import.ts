@@ -100,7 +100,8 @@ export async function importFile(
   if (signal !== null) return exitAs(statusOf(signal));
   await target.verify?.(true);
   await warnOfRepeatedKeys(whole, tally);
-  const { format, skipped, leftOut, empty, parts } = whole;
+  const { skipped, leftOut, empty, parts } = whole;
+  const format = parts[0]?.isSnapshot === true ? 'snapshot' : whole.format;
   const encoding = parts[0]?.encoding?.toUpperCase();
   print(options, { file, format, encoding, ...tally.counts, commands: run, skipped, empty, leftOut }, [
     `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${tally.summary}; ${counted(run, 'command was', 'commands were')} run${skipped > 0 ? `, ${skipped} of other databases ${inflected(skipped, 'was', 'were')} not` : ''}`,

@@ -507,3 +507,36 @@ test('a failed import restores expiry times, or reports that it could not', asyn
   const options = { format: null, database: null, lossy: false, tornEnd: false };
   await expect(importFile(log, options, async () => target)).rejects.toThrow('1,100 years ahead');
 });
+
+test('every CSV export names the cells that a spreadsheet may change, and writes them exactly', async () => {
+  await kvorum('import', file('in.json', '{"007": "agent"}'), '--into', store);
+  const [csv, warning] = [join(folder, 'out.csv'), 'cells like a number, date or time (the key "007")'];
+  expect(await kvorum('export', csv, '--from', store)).toContain(warning);
+  expect(read('out.csv')).toBe('\xef\xbb\xbfkey,"value"\r\n"007","agent"\r\n');
+  expect(JSON.parse(await kvorum('export', csv, '--from', store, '--json')).warning).toContain(warning);
+  await using opened = await open(store);
+  expect((await opened.export(csv, 'csv')).warning).toContain(warning);
+  const session = await FileTarget.open(join(folder, 'new.csv'));
+  const notices: string[] = [];
+  await session.start({ onNotice: (text) => void notices.push(text) });
+  for (const words of [['SET', '007', 'agent'], ['SNAPSHOT'], ['SNAPSHOT']]) await session.run(words);
+  session.close();
+  expect(notices).toEqual([expect.stringContaining(warning)]);
+});
+
+test.each([
+  ['VCS\x01\x01\0\x01\x04\x22\x4d\x18', 'CONFIG SET rdbcompression yes'],
+  ['\x04\x22\x4d\x18', 'lz4 -dc'],
+  ['BZh1', 'bzip2 -dc'],
+])('a compressed file that begins with %j gets a remedy', async (start, remedy) => {
+  const compressed = file('dump.rdb', Buffer.from(start, 'latin1'));
+  expect(await kvorum('import', compressed, '--into', store)).toContain(remedy);
+});
+
+test('a snapshot of the library is imported', async () => {
+  await using source = await open();
+  await source.set('a', '1');
+  const { path } = await source.snapshot(join(folder, 'data.json'));
+  expect(await kvorum('import', path, '--into', store)).toContain('data.json (snapshot): 1 record');
+  expect(await contents()).toEqual({ a: '1' });
+});

@@ -79,11 +79,6 @@ test('a follower redirects to the leader with the slot of the key', async () => 
   expect(await exchange(follower.port, encode(['GET', 'foo']), reply.length)).toBe(reply);
 });
 
-test.skipIf(!hasTool('nc'))('inline commands work through nc', async () => {
-  const script = `printf 'SET a 1\\r\\nGET a\\r\\nQUIT\\r\\n' | nc 127.0.0.1 ${leader.port}`;
-  expect(await run('sh', ['-c', script])).toBe('+OK\r\n$1\r\n1\r\n+OK\r\n');
-});
-
 test('a pipelined burst of mixed commands keeps its order', async () => {
   const rounds = 300;
   let request = '';

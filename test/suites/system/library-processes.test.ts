@@ -92,5 +92,4 @@ test('repl --file writes to a directory, and opens it read-only while an applica
   await expect(kvorum('repl', '--file', directory, 'DEL', 'l')).rejects.toThrow('this session is read-only');
   writeFileSync(join(parent, 'notes'), '');
   await expect(kvorum('repl', '--file', parent, 'PING')).rejects.toThrow('holds other files');
-  await expect(kvorum('-file', 'data.json')).rejects.toThrow('did you mean: kvorum repl -file data.json');
 });

@@ -1,0 +1,54 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { folder } from '../../test/support/resources.ts';
+import { FileTarget } from '../cli/repl/file-target.ts';
+import { open } from '../embedded/store.ts';
+
+test.each(['none', 'zstd'] as const)('load adds the keys of a snapshot with compression %s', async (kind) => {
+  const file = join(folder(), 'data.csv');
+  await using source = await open({ snapshotCompression: kind });
+  await source.set('long', 'x'.repeat(600_000), { ttl: 3_600_000 });
+  source.execute(['HSET', 'hash', 'a', '1', 'b', '2']);
+  source.execute(['HEXPIRE', 'hash', 3600, 'FIELDS', 1, 'a']);
+  source.execute(['FUNCTION', 'LOAD', "#!lua name=l\nredis.register_function('f', function() return 7 end)"]);
+  await source.snapshot(file);
+  await using target = await open();
+  await target.set('own', 'kept');
+  await target.load(file);
+  for (const args of [
+    ['GET', 'long'],
+    ['PEXPIRETIME', 'long'],
+    ['HPEXPIRETIME', 'hash', 'FIELDS', 2, 'a', 'b'],
+    ['FCALL', 'f', 0],
+  ] as const)
+    expect(target.execute(args)).toEqual(source.execute(args));
+  expect(target.get('own')).toBe('kept');
+});
+
+test('a corrupt or truncated snapshot changes nothing', async () => {
+  const file = join(folder(), 'data.json');
+  await using store = await open();
+  await store.set('key', 'value');
+  await store.snapshot(file);
+  await store.clear();
+  const bytes = readFileSync(file);
+  for (const corrupt of [
+    bytes.subarray(0, 20),
+    bytes.subarray(0, -1),
+    bytes.with(bytes.indexOf('value'), 0),
+  ]) {
+    writeFileSync(file, corrupt);
+    await expect(store.load(file)).rejects.toMatchObject({ code: 'DAMAGED' });
+  }
+  expect(store.size).toBe(0);
+});
+
+test("the REPL does not overwrite a snapshot in a store's directory", async () => {
+  await using store = await open(folder());
+  await store.set('key', 'value');
+  const { path } = await store.snapshot();
+  const target = await FileTarget.open(path);
+  expect(await target.run(['GET', 'key'])).toMatchObject({ reply: { text: 'value' } });
+  await expect(target.run(['SNAPSHOT'])).rejects.toThrow('is read-only');
+});

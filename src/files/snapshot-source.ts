@@ -1,0 +1,61 @@
+/** Presents a snapshot of the library as a Redis snapshot, so that it loads like an export of its store. */
+import { rdbEncoder } from '../formats/rdb/encoder.ts';
+import { FormatError } from '../store/base/bytes.ts';
+import { StateMachine } from '../store/state-machine.ts';
+import { WalError } from '../wal/errors.ts';
+import { nodeStorage } from '../wal/node-storage.ts';
+import { readFooter } from '../wal/snapshot-file.ts';
+import { withFile } from '../wal/storage.ts';
+import { StoreError } from './errors.ts';
+import { entriesOf, rdbVersionOf } from './export.ts';
+import { decodeSnapshotFile } from './snapshot-file.ts';
+
+const CHUNK_BYTES: number = 256 * 1024;
+
+/** Rejects a snapshot of a node, which has neither the writes in its log nor the keys of other shards. */
+export async function checkLibrarySnapshot(file: string): Promise<void> {
+  const { meta } = await reading(
+    file,
+    withFile(nodeStorage, file, 'read', (open) => readFooter(open, file)),
+  );
+  if (meta.configuration.voters.length > 0)
+    throw new StoreError(
+      'INVALID_ARGUMENT',
+      `${file}: a snapshot of a node cannot be imported; use kvorum restore to create a cluster from it, or a store's restore() to read it`,
+    );
+}
+
+/** Holds all data of the snapshot in memory until the last chunk. */
+export async function* snapshotAsRdb(file: string): AsyncGenerator<Buffer> {
+  const machine = new StateMachine({ kind: 'heap', timed: false });
+  await reading(file, decodeSnapshotFile(machine.beginRestore(1), file));
+  const encoder = rdbEncoder(machine.time, rdbVersionOf(machine));
+  const frozen = machine.freeze();
+  try {
+    let waiting = [encoder.head];
+    let bytes = 0;
+    for (const entry of entriesOf([...machine.meta.entries('libraries').values()], frozen, machine.time)) {
+      const encoded = encoder.entry(entry);
+      waiting.push(encoded);
+      bytes += encoded.length;
+      if (bytes < CHUNK_BYTES) continue;
+      yield Buffer.concat(waiting);
+      waiting = [];
+      bytes = 0;
+    }
+    yield Buffer.concat([...waiting, encoder.end().tail]);
+  } finally {
+    frozen.close();
+  }
+}
+
+async function reading<T>(file: string, work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    if (error instanceof FormatError)
+      throw new StoreError('DAMAGED', `${file} is corrupt: ${error.message}`, error);
+    if (!(error instanceof WalError)) throw error;
+    throw new StoreError(error.code === 'WAL_CORRUPT' ? 'DAMAGED' : 'INVALID_ARGUMENT', error.message, error);
+  }
+}

@@ -1,0 +1,67 @@
+/** Passes files through a real spreadsheet and real compressors. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { constantFrom, sample, string } from 'fast-check';
+import { expect, test } from 'vitest';
+import { open } from '../../../../src/embedded/store.ts';
+import { SpreadsheetCheck } from '../../../../src/formats/spreadsheet.ts';
+import { utf8Of } from '../../../../src/formats/text.ts';
+import { kvorum, run } from '../../../support/processes.ts';
+import { folder } from '../../../support/resources.ts';
+import { hasTool } from '../../../support/tools.ts';
+
+const PIECES = `0|1|7|12|2024|00|.|,|:|/|-|+|%|$|€|(|)| |'|"|=|#|E|T|Z|a|x|é|Jan|March|pm|true|N/A|٣|\t|\n|\r`;
+
+function isReported(cell: string): boolean {
+  const check = new SpreadsheetCheck();
+  check.add([utf8Of(cell)], ['key']);
+  return check.warning() !== null;
+}
+
+test.skipIf(!hasTool('ssconvert'))('Gnumeric changes only cells that the export reports', async () => {
+  const cwd = folder();
+  const unit = constantFrom(...PIECES.split('|'));
+  const cells = [
+    '007',
+    '1E5',
+    '3/4',
+    '=1+1',
+    ...sample(string({ unit, maxLength: 5 }), { numRuns: 20_000, seed: 1 }),
+  ];
+  const data = Object.fromEntries(cells.map((cell, at) => [`k${at}`, cell]));
+  writeFileSync(join(cwd, 'in.json'), JSON.stringify(data));
+  await kvorum('import', join(cwd, 'in.json'), '--into', join(cwd, 'before'));
+  expect(await kvorum('export', join(cwd, 'out.csv'), '--from', join(cwd, 'before'))).toContain(
+    'warning: a spreadsheet may change',
+  );
+  const env = { ...process.env, LC_ALL: 'C.UTF-8' };
+  await run('ssconvert', ['out.csv', 'book.xlsx'], { cwd, env });
+  await run('ssconvert', ['book.xlsx', 'saved.csv'], { cwd, env });
+  await kvorum('import', join(cwd, 'saved.csv'), '--unescape-formulas', '--into', join(cwd, 'after'));
+  await using after = await open(join(cwd, 'after'));
+  const changed = cells.filter((cell, at) => after.get(`k${at}`) !== cell);
+  expect(changed).toContain('007');
+  expect(changed.filter((cell) => !isReported(cell))).toEqual([]);
+});
+
+test.for(['gzip', 'bzip2 -1', 'xz', 'lzma', 'zstd', 'pzstd', 'lz4', 'lz4 -l', 'lzip', 'lzop'])(
+  'the command in the error unpacks a file from %s',
+  async (compressor, { skip }) => {
+    skip(!hasTool(compressor.split(' ')[0]!));
+    const cwd = folder();
+    writeFileSync(join(cwd, 'plain'), '{"a": "1"}');
+    await run('sh', ['-c', `${compressor} -c < plain > FILE`], { cwd });
+    await using store = await open();
+    const error = await store.load(join(cwd, 'FILE')).catch(String);
+    await run('sh', ['-c', /unpack it first: (.*)/.exec(error as string)![1]!], { cwd });
+    expect(readFileSync(join(cwd, 'NEW_FILE'), 'utf8')).toBe('{"a": "1"}');
+  },
+);
+
+test('a tar archive is named', async () => {
+  const cwd = folder();
+  writeFileSync(join(cwd, 'dump.rdb'), 'REDIS');
+  await run('tar', ['-cf', 'all', 'dump.rdb'], { cwd });
+  await using store = await open();
+  await expect(store.load(join(cwd, 'all'))).rejects.toThrow('is a tar archive');
+});
