@@ -10,7 +10,7 @@
  * of a count.
  */
 import { realpath, stat } from 'node:fs/promises';
-import { basename } from 'node:path';
+import { basename, resolve } from 'node:path';
 import { isSnapshotName } from '../../wal/snapshots.ts';
 import { StoreError } from '../../files/errors.ts';
 import { listOf, checkSource } from '../../files/load.ts';
@@ -187,7 +187,10 @@ export class FileTarget implements ReplTarget {
         throw toCommandError(error, (message) => `${this.#file} is not saved: ${message}`);
       const lacking = error.cause instanceof Unrepresentable && this.#format !== 'rdb';
       const remedy = lacking ? '; a file whose name ends in .rdb holds everything' : '';
-      throw toCommandError(error, (message) => `${message}${remedy}`);
+      throw toCommandError(
+        error,
+        (message) => `${message.replace(resolve(this.#file), () => this.#file)}${remedy}`,
+      );
     }
   }
 }
