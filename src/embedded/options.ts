@@ -164,6 +164,10 @@ export interface StoreOptions {
   onExpire?: ((key: string, value: string | null) => void) | undefined;
   /** Called like `onEvict` and `onExpire`, with the bytes of key and value. */
   onRemove?: ((key: Buffer, value: Buffer | null, reason: 'evicted' | 'expired') => void) | undefined;
+  /** Has no effect. Other stores divide their keys among locks, but this one runs on a single thread. */
+  shardCount?: number | undefined;
+  /** Has no effect, because `stats()` always counts. */
+  metrics?: boolean | undefined;
 }
 
 type WithoutDefault = 'directory' | 'onEvict' | 'onExpire' | 'onRemove';
@@ -235,6 +239,8 @@ export function settingsOf(options: StoreOptions, base: string = '.'): Settings 
     onEvict: callback('onEvict', onEvict),
     onExpire: callback('onExpire', onExpire),
     onRemove: callback('onRemove', onRemove),
+    shardCount: whole(options, 'shardCount', 1, Number.MAX_SAFE_INTEGER, 1),
+    metrics: flag(options, 'metrics', true),
   };
   if (settings.readOnly && persistence === 'none')
     throw invalid('readOnly', 'true', 'false unless the option directory is set');

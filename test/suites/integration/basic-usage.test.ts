@@ -91,6 +91,8 @@ describe('the library', () => {
       eviction: 'lru',
       defaultTtl: 0,
       cleanupInterval: 5,
+      shardCount: 32,
+      metrics: true,
       onEvict: (key) => removed.push(`evicted ${key}`),
       onExpire: (key) => removed.push(`expired ${key}`),
     });
