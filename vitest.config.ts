@@ -55,6 +55,14 @@ const PROJECTS: readonly Project[] = [
     testTimeout: 300_000,
     maxWorkers: 1,
   },
+  {
+    name: 'hosts',
+    include: ['test/suites/hosts/*.test.ts'],
+    ...PROCESSES,
+    globalSetup: [...PROCESSES.globalSetup, 'test/suites/hosts/setup.ts'],
+    testTimeout: 240_000,
+    maxWorkers: 1,
+  },
   { name: 'console', include: ['test/suites/console/*.test.ts'], ...PROCESSES, maxWorkers: 1 },
   {
     // Containers: an image is built first, and one cluster at a time has the machine to itself.

@@ -35,7 +35,7 @@ const NODE_NEWEST = '26.10.0';
 
 /** Files that a package may hold. */
 const EXPECTED =
-  /^(?:package\.json|README\.md|CHANGELOG\.md|ARCHITECTURE\.md|CONTRIBUTING\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|conf|cfg|env|sh)|deploy\/celery\/follow_master\.py|deploy\/helm\/kvorum\/.*\.(?:yaml|json|tpl|txt)|docs\/(?:README|(?:[a-z]+\/)?[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/[a-z]+\/.*\.(?:c?js|js\.map|d\.ts)|dist\/packages\/swagger-ui\/static\/.*)$/;
+  /^(?:package\.json|README\.md|CHANGELOG\.md|ARCHITECTURE\.md|CONTRIBUTING\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|conf|cfg|env|sh)|deploy\/celery\/follow_master\.py|deploy\/helm\/kvorum\/.*\.(?:yaml|json|tpl|txt)|docs\/(?:README|(?:[a-z]+\/)?[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/[a-z]+\/.*\.(?:c?js|js\.map|d\.c?ts)|dist\/packages\/swagger-ui\/static\/.*)$/;
 
 const REQUIRED = [
   'docs/operations/console.png',
@@ -325,8 +325,8 @@ try {
   const tarball = pack();
   await step('contains the expected files', () => checkContents(tarball));
   await step('publint', () => run(join(TOOLS, 'publint'), ['--strict', tarball]) && '');
-  // Includes the resolution of `module: commonjs`, which ignores `exports`. Node can `require` an ES module.
-  const types = ['--ignore-rules', 'cjs-resolves-to-esm', '--no-definitely-typed'];
+  // Includes the resolution of `module: commonjs`, which ignores `exports`.
+  const types = ['--no-definitely-typed'];
   await step('arethetypeswrong', () => run(join(TOOLS, 'attw'), [tarball, ...types]) && '');
   await step('other runtimes', installRuntimes);
   await step('installs from the package', () => install(tarball));

@@ -13,7 +13,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { build, type Plugin } from 'rolldown';
 import { COURIER_PROGRAM, PROGRAMS } from '../../src/server/package-files.ts';
 import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
@@ -22,15 +22,26 @@ import { dependenciesOf } from './dependencies.ts';
 import type { Component } from './licenses.ts';
 import { privateMembers } from './private-members.ts';
 
+const LIBRARY = [
+  'embedded/index',
+  'embedded/check-runtime',
+  'embedded/browser',
+  'embedded/keyv',
+  'client/index',
+];
+
 /**
  * Entry points, in groups that share no chunks: fewer, larger chunks load faster. `check-runtime` gets a
  * file of its own so that it runs before any chunk that an old Node would fail on.
  */
-const GROUPS: readonly (readonly string[])[] = [
-  PROGRAMS,
-  [COURIER_PROGRAM],
-  ['embedded/index', 'embedded/check-runtime', 'embedded/browser', 'embedded/keyv', 'client/index'],
+const GROUPS: readonly { readonly names: readonly string[]; readonly format: 'esm' | 'cjs' }[] = [
+  { names: PROGRAMS, format: 'esm' },
+  { names: [COURIER_PROGRAM], format: 'esm' },
+  { names: LIBRARY, format: 'esm' },
+  // For loaders whose `require` can't load an ES module, such as Jest's. Node itself does not use these.
+  { names: LIBRARY, format: 'cjs' },
 ];
+const EXTENSIONS = { esm: 'js', cjs: 'cjs' };
 
 /**
  * Chunks of the CLI, in order of precedence. Each contains the matching modules and everything that they
@@ -49,6 +60,12 @@ const COMMAND_CHUNKS = [
 const IMPORTED_GLOBALS: Record<string, [module: string, name: string]> = {
   Buffer: ['node:buffer', 'Buffer'],
   performance: ['node:perf_hooks', 'performance'],
+};
+
+/** Jest's environment `jsdom` does not have these globals. */
+const TEXT_CODECS: Record<string, [module: string, name: string]> = {
+  TextDecoder: ['node:util', 'TextDecoder'],
+  TextEncoder: ['node:util', 'TextEncoder'],
 };
 
 /** Turns the Lua interpreter into JavaScript, the only kind of file that every bundler handles by default. */
@@ -85,7 +102,7 @@ const swaggerFiles: Plugin = {
 export async function bundle(root: string): Promise<Component[]> {
   const dist = join(root, 'dist');
   const results = await Promise.all(
-    GROUPS.map((names) =>
+    GROUPS.map(({ names, format }) =>
       build({
         cwd: root,
         input: Object.fromEntries(names.map((name) => [name, join(root, 'src', `${name}.ts`)])),
@@ -93,15 +110,19 @@ export async function bundle(root: string): Promise<Component[]> {
         external: new RegExp(`^(?:${dependenciesOf(root).join('|')})(?:/|$)`),
         plugins: [inlineLua, swaggerFiles, names === PROGRAMS && privateMembers],
         // Node 22 has no `await using`.
-        transform: { inject: names === PROGRAMS ? IMPORTED_GLOBALS : {}, target: 'es2024' },
+        transform: { inject: names === PROGRAMS ? IMPORTED_GLOBALS : TEXT_CODECS, target: 'es2024' },
         onLog: (level, log, report) => report(level === 'warn' ? 'error' : level, log),
         checks: { pluginTimings: false },
         output: {
           dir: dist,
+          format,
+          strict: format === 'cjs',
+          dynamicImportInCjs: false,
+          entryFileNames: `[name].${EXTENSIONS[format]}`,
           // Chunks must be exactly one folder below `dist`, because `package-files.ts` locates files relative
           // to them.
-          chunkFileNames: 'chunks/[name]-[hash].js',
-          sourcemap: true,
+          chunkFileNames: `chunks/[name]-[hash].${EXTENSIONS[format]}`,
+          sourcemap: format === 'esm',
           sourcemapExcludeSources: true,
           codeSplitting: { groups: names === PROGRAMS ? COMMAND_CHUNKS : [] },
           comments: { legal: true, annotation: false, jsdoc: false },
@@ -116,6 +137,7 @@ export async function bundle(root: string): Promise<Component[]> {
   const files = new Map(
     output.map((file) => [file.fileName, file.type === 'chunk' ? file.code : file.source]),
   );
+  for (const name of LIBRARY) files.set(`${name}.d.cts`, commonJsDeclarations(name));
   for (const name of readdirSync(join(root, SWAGGER_UI, 'static')))
     files.set(`packages/swagger-ui/static/${name}`, readFileSync(join(root, SWAGGER_UI, 'static', name)));
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
@@ -129,6 +151,11 @@ export async function bundle(root: string): Promise<Component[]> {
   );
   update(dist, files);
   return components;
+}
+
+/** Reuses the declarations of the ES module. TypeScript's `module: node16` would report that as an error. */
+function commonJsDeclarations(name: string): string {
+  return `// @ts-ignore\nexport * from './${basename(name)}.js';\n`;
 }
 
 /** Writes only what has changed, so that a repeated build does not disturb processes that run from `dist`. */

@@ -20,12 +20,17 @@ export function checked<T extends object>(call: string, options: T, names: reado
   if (!isRecord(options))
     throw invalidArgument(call, options, `an object of options: { ${names.join(', ')} }`);
   for (const name in options)
-    if (!names.includes(name))
+    if (!names.includes(name) && !isPrototypeExtension(options, name))
       throw new StoreError(
         'INVALID_ARGUMENT',
         `${call}: ${name} is not an option; expected one of ${names.join(', ')}`,
       );
   return options;
+}
+
+/** Some libraries add enumerable properties to `Object.prototype`. */
+function isPrototypeExtension(options: object, name: string): boolean {
+  return name in Object.prototype && !Object.hasOwn(options, name);
 }
 
 /**

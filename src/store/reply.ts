@@ -84,6 +84,7 @@ type Fields = Readonly<Record<string, string | number | bigint | null>>;
  */
 export function replyFields(reply: ReplyWriter, fields: Fields): void {
   for (const name in fields) {
+    if (!Object.hasOwn(fields, name)) continue;
     const value = fields[name] ?? null;
     reply.bulk(name);
     if (typeof value === 'string') reply.bulk(value);

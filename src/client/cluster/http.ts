@@ -222,7 +222,7 @@ function credentialsOf({ user, password }: Omit<ClusterOptions, 'urls'>): Record
 
 function linesOf(headers: Readonly<Record<string, string>>): string {
   let lines = '';
-  for (const name in headers) lines += `${name}: ${headers[name]}\r\n`;
+  for (const name in headers) if (Object.hasOwn(headers, name)) lines += `${name}: ${headers[name]}\r\n`;
   return lines;
 }
 
