@@ -213,7 +213,7 @@ describe('a directory does not count as gone', () => {
     await expect(store.close()).resolves.toBeUndefined();
   };
 
-  test.each(['EIO', 'EACCES', 'EMFILE'])('if stat fails with %s', async (code) => {
+  test.each(['EIO', 'EACCES', 'EMFILE', 'ENOENT'])('if stat fails with %s', async (code) => {
     const store = await opened();
     vi.spyOn(fs, 'statSync').mockImplementation(() => {
       throw Object.assign(new Error(code), { code });

@@ -189,7 +189,7 @@ const OTHERS: readonly (readonly [string, string])[] = [
   ['\xff\x06\0\0sNaPpY', 'compressed with Snappy; unpack it first'],
   [
     'VCS\x01',
-    'a snapshot that Valkey has compressed as a whole, as with rdbcompression lz4; run CONFIG SET rdbcompression yes and BGSAVE on a Valkey that has loaded it, and import the new snapshot',
+    'a snapshot that Valkey has compressed as a whole, as with rdbcompression lz4; run CONFIG SET rdbcompression no and BGSAVE on a Valkey that has loaded it, and import the new snapshot',
   ],
   ['7z\xbc\xaf', 'a 7-Zip archive; unpack it first'],
   ['Rar!\x1a', 'a RAR archive; unpack it first'],

@@ -16,7 +16,7 @@ const NAMED_MAX = 5;
 const SAFE_INTEGER = /^(?:0|-?[1-9]\d{0,10})$/;
 /** The words and symbols that may surround the digits of a number, amount, date or time. */
 const AROUND_DIGITS =
-  /(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun)[a-z]{0,6}|[ap]m?|st|nd|rd|th|[etz]|[\s\p{Sc}.,:/%()'+\-−’年月日]/giu;
+  /(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun)[a-z]{0,6}|[ap]m?|st|nd|rd|th|chf|kr|zł|kč|r\$|[etz]|[\s\p{Sc}.,:/%()'+\-−’年月日년월일]/giu;
 /** Longer text is not a date, and is spared the search for its words. */
 const DATE_CHARACTERS_MAX = 64;
 
@@ -67,6 +67,6 @@ export class SpreadsheetCheck {
     if (this.#columns > COLUMNS_MAX)
       risks.push(`the columns after the first ${COLUMNS_MAX} of ${this.#columns}`);
     if (risks.length === 0) return null;
-    return `a spreadsheet may change or drop ${risks.join('; ')}. The file itself is exact. To keep numbers, dates and booleans, give all columns the type Text when you open it; to keep everything, edit it in a text editor`;
+    return `a spreadsheet may change or drop ${risks.join('; ')}. The file itself is exact. To keep numbers, dates and booleans, give all columns the type Text when you open it, and save it as CSV UTF-8; to keep everything, edit it in a text editor`;
   }
 }

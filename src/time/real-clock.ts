@@ -12,6 +12,8 @@ import { MessageChannel } from 'node:worker_threads';
 /** The longest delay of a timer in Node. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+/** Fake timers hide the prototype's method behind one of the object itself. Bun has only the latter. */
+const original = Object.getPrototypeOf(performance) as Partial<typeof performance>;
 let systemTime: (() => number) | undefined;
 /** Carries no messages. The process stays alive while one of its ports is referenced. */
 let keeper: MessageChannel | undefined;
@@ -34,7 +36,7 @@ export interface RealClock {
 
 export const realClock: RealClock = {
   timeOrigin: performance.timeOrigin,
-  now: (Object.getPrototypeOf(performance) as typeof performance).now.bind(performance),
+  now: original.now?.bind(performance) ?? performance.now.bind(performance),
   wall: () => (systemTime ??= runInNewContext('Date.now') as () => number)(),
   after(ms, run) {
     // The timeout of a socket uses Node's internal timers. An unconnected socket has no file descriptor.

@@ -6,7 +6,7 @@
  * for each comparison, because some file systems renumber their files. Times are not compared. An error that
  * says nothing about the file, such as EIO or EACCES, counts as no change.
  */
-import { type BigIntStats, fstatSync, statSync } from 'node:fs';
+import { type BigIntStats, existsSync, fstatSync, statSync } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
 import { WalError } from './errors.ts';
 
@@ -31,12 +31,12 @@ export class Anchor {
     if (this.#held.has(path)) return;
     const handle = await open(path, 'r');
     const [named, opened] = await read(path, handle);
-    this.#held.set(path, { handle, isComparable: !hasChanged(named, opened, true) });
+    this.#held.set(path, { handle, isComparable: !hasChanged(path, named, opened, true) });
   }
 
   async isInPlace(): Promise<boolean> {
     for (const [path, { handle, isComparable }] of this.#held)
-      if (hasChanged(...(await read(path, handle)), isComparable)) return false;
+      if (hasChanged(path, ...(await read(path, handle)), isComparable)) return false;
     return true;
   }
 
@@ -45,7 +45,7 @@ export class Anchor {
     for (const [path, { handle, isComparable }] of this.#held) {
       const named = attempt(() => statSync(path, BIGINT));
       const opened = attempt(() => fstatSync(handle.fd, BIGINT));
-      if (hasChanged(named, opened, isComparable)) return false;
+      if (hasChanged(path, named, opened, isComparable)) return false;
     }
     return true;
   }
@@ -57,8 +57,9 @@ export class Anchor {
   }
 }
 
-function hasChanged(named: Reading, opened: Reading, isComparable: boolean): boolean {
-  if (!('ino' in named)) return NO_SUCH_PATH.has(named.code);
+function hasChanged(path: string, named: Reading, opened: Reading, isComparable: boolean): boolean {
+  // On a mount of Docker Desktop, `stat` can miss a directory that was just created.
+  if (!('ino' in named)) return NO_SUCH_PATH.has(named.code) && !existsSync(path);
   if (!('ino' in opened)) return isComparable && DELETED.has(opened.code);
   return isComparable && (named.ino !== opened.ino || named.dev !== opened.dev);
 }

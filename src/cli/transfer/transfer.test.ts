@@ -525,7 +525,7 @@ test('every CSV export names the cells that a spreadsheet may change, and writes
 });
 
 test.each([
-  ['VCS\x01\x01\0\x01\x04\x22\x4d\x18', 'CONFIG SET rdbcompression yes'],
+  ['VCS\x01\x01\0\x01\x04\x22\x4d\x18', 'CONFIG SET rdbcompression no'],
   ['\x04\x22\x4d\x18', 'lz4 -dc'],
   ['BZh1', 'bzip2 -dc'],
 ])('a compressed file that begins with %j gets a remedy', async (start, remedy) => {
