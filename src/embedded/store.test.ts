@@ -1,6 +1,8 @@
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { gzipSync } from 'node:zlib';
 import * as fc from 'fast-check';
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
 import { MANIFEST } from '../../test/support/formats/snapshot.ts';
@@ -1231,6 +1233,16 @@ describe('on disk', () => {
     await other.restore(file);
     expect(other.size).toBe(20_000);
     expect([...other.values()].every((value) => value.length === 100)).toBe(true);
+  });
+
+  test('restore names a compressed file, and load takes a file URL', async () => {
+    const file = join(root, 'packed.snap');
+    await using store = await open();
+    await store.set('a', '1');
+    await store.snapshot(file);
+    await writeFile(`${file}.gz`, gzipSync(await readFile(file)));
+    await expect(store.restore(`${file}.gz`)).rejects.toThrow('compressed with gzip; unpack it first');
+    expect(await store.load(pathToFileURL(file) as never)).toEqual({ commands: 1 });
   });
 
   test('restore replaces all data in memory and on disk, and a corrupt file changes nothing', async () => {

@@ -4,6 +4,7 @@
  */
 import { realpathSync } from 'node:fs';
 import { basename, dirname, join, normalize, sep } from 'node:path';
+import { fileURLToPath, URL } from 'node:url';
 
 /** Returns the absolute path without symbolic links. The directory need not exist. */
 export function resolvedDirectory(directory: string): string {
@@ -14,7 +15,8 @@ export function resolvedDirectory(directory: string): string {
  * Resolves the directory of a file. Its name stays, even if it is a link, because the name can determine the
  * format. Anything but the name of a file is returned unchanged, for the error of the call that uses it.
  */
-export function resolvedFile(file: string): string {
+export function resolvedFile(file: string | URL): string {
+  if (file instanceof URL) return resolvedFile(fileURLToPath(file));
   if (typeof file !== 'string' || file === '' || file.endsWith(sep)) return file;
   return join(resolved(dirname(file)), basename(file));
 }

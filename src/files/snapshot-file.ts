@@ -11,7 +11,7 @@ import {
   verifySnapshot,
 } from '../wal/snapshot-file.ts';
 import { type StorageFile, withFile } from '../wal/storage.ts';
-import { recognise, RECOGNISED_BYTES } from '../formats/format.ts';
+import { recognise, RECOGNISED_BYTES, unsupportedFileType } from '../formats/format.ts';
 import { compressBlock, type Compression, expandBlock } from './compression.ts';
 import { StoreError } from './errors.ts';
 import { replaceFile } from './export.ts';
@@ -108,8 +108,11 @@ export function decodeSnapshotFile(decoder: SnapshotDecoder, path: string): Prom
  * files can't be distinguished from corrupt snapshots, because both can begin with any letter.
  */
 async function rejectOtherFormats(file: StorageFile, path: string): Promise<void> {
-  const start = Buffer.alloc(RECOGNISED_BYTES);
-  const format = recognise(start.subarray(0, await file.read(start, 0)));
+  const buffer = Buffer.alloc(RECOGNISED_BYTES);
+  const start = buffer.subarray(0, await file.read(buffer, 0));
+  const type = unsupportedFileType(start);
+  if (type !== null) throw new StoreError('INVALID_ARGUMENT', `${path}: the file is ${type}`);
+  const format = recognise(start);
   if (format === 'json' || format === 'rdb' || format === 'binary')
     throw new StoreError(
       'INVALID_ARGUMENT',
