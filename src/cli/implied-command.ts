@@ -7,7 +7,7 @@ export function withImpliedCommand(argv: readonly string[]): string[] {
   const [first = ''] = (args[0] ?? '').split('=');
   if (first === '-file' || first === '--file') return argv.toSpliced(2, 0, 'repl');
   // A misplaced option, as in `kvorum --port 6380 status`, must not start a node.
-  const serves = settingOf(first) !== undefined && !args.some(isOperand);
+  const serves = settingOf(first) !== undefined && !args.some(isOperand) && !args.includes('--version');
   return serves ? argv.toSpliced(2, 0, 'serve') : [...argv];
 }
 

@@ -2,7 +2,7 @@
  * Tells a directory from the address of a cluster, where a user may give either. An address that is opened as
  * a directory gives each process a private store, whose locks exclude nobody.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { isIP } from 'node:net';
 
 /** `ambiguous`: use it as a directory, and show {@link ambiguityWarning}. */
@@ -33,7 +33,8 @@ export function classifyLocation(text: string, hasCredentials = false): Location
 /** Returns the directory that relative paths refer to now; `.` if it was deleted. */
 export function workingDirectory(): string {
   try {
-    return process.cwd();
+    // `process.cwd()` is cached, and so is wrong after the directory was renamed.
+    return realpathSync.native('.');
   } catch {
     return '.';
   }

@@ -16,6 +16,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { temporaryDirectory } from '../../test/support/temporary.ts';
 import { connect } from '../client/index.ts';
+import { Lease } from '../wal/lease.ts';
 import { open, type Store, type StoreOptions } from './index.ts';
 import { KeyvKvorum } from './keyv.ts';
 
@@ -242,4 +243,29 @@ describe('a directory does not count as gone', () => {
     rmSync(join(directory, 'lock-1'));
     await survives(store);
   });
+});
+
+test('a relative path is opened in a working directory that was renamed', async () => {
+  mkdirSync(join(root, 'app'));
+  process.chdir(join(root, 'app'));
+  await (await opened({ directory: './data' })).close();
+  renameSync(process.cwd(), join(root, 'moved'));
+  expect(await keysIn('./data')).toEqual(['old']);
+});
+
+test('a snapshot file rescues the data of a deleted directory', async () => {
+  const store = await opened({ persistence: 'snapshot' });
+  rmSync(directory, { recursive: true });
+  await expect(store.flush()).rejects.toMatchObject(GONE);
+  expect(await store.snapshot(join(root, 'rescued'))).toMatchObject({ entries: 1 });
+});
+
+test.each(MODES)('%s: a store survives a check of its lock without file descriptors', async (persistence) => {
+  const store = await opened({ persistence });
+  const error = Object.assign(new Error('EMFILE'), { code: 'EMFILE' });
+  vi.spyOn(Lease.prototype, 'confirm').mockRejectedValueOnce(error);
+  await store.flush();
+  await store.set('new', 'yes');
+  await store.close();
+  expect(await keysIn(directory)).toHaveLength(2);
 });

@@ -237,10 +237,14 @@ export class Journal {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  /** Rejects if the directory is gone, or another process has taken it over. */
+  /**
+   * Rejects if the directory is gone, or another process has taken it over. A check that fails, as without
+   * free file descriptors, shows neither. Every write to the directory has a check of its own.
+   */
   confirm(): Promise<void> {
     return this.#wal.guard.confirm().catch((error: unknown) => {
-      throw this.fail(error);
+      if (error instanceof WalError && (error.code === 'WAL_GONE' || error.code === 'WAL_LOCKED'))
+        throw this.fail(error);
     });
   }
 
