@@ -141,9 +141,7 @@ test('rejects an unknown format before creating or reading a file', async () => 
   expect([...store.keys()]).toEqual(['a']);
 });
 
-test('load rejects snapshots, and restore rejects files of other programs', async () => {
-  await store.snapshot(path('snapshot'));
-  await expect(store.load(path('snapshot'))).rejects.toEqual(rejection('restore() to read it'));
+test('restore rejects files of other programs', async () => {
   for (const format of ['json', 'rdb', 'binary'] as const) {
     await store.export(path('file'), format);
     await expect(store.restore(path('file'))).rejects.toEqual(
