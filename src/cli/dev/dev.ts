@@ -52,6 +52,7 @@ export async function dev(flags: DevFlags, settings: readonly string[]): Promise
   const share = Math.max(MEMORY_BYTES_MIN, Math.floor(machineMemoryShare() / addresses.length));
   const shared = [
     ...(heapFlagGiven() === undefined ? [`--memory=${share}`] : []),
+    '--development',
     ...settings,
     '--log-format=json',
   ];

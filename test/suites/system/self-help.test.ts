@@ -27,6 +27,7 @@ test('kvorum dev prints example commands that work, restarts a killed node, and 
   );
 
   await until('the write', async () => (await tryKvorum(...set!)).code === 0);
+  expect((await tryKvorum('doctor', ...status!.slice(1))).output).toMatch(/^ok .* share a machine/m);
   process.kill(Number(/kill -9 (\d+)/.exec(dev.out)![1]), 'SIGKILL');
   await until('another leader', () => /\d\d:\d\d:\d\d\.\d{3} n\d info {2}this node leads/.test(dev.out));
   await until('the read', async () => (await tryKvorum(...get!)).output.includes('hello'));
