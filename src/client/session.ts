@@ -15,6 +15,7 @@ import type {
   WatchRequest,
 } from './backend.ts';
 import { Coordinator } from './coordination/coordinator.ts';
+import { processName } from './coordination/process-name.ts';
 import type { Guard } from './coordination/service.ts';
 import { closedError, isTransient, typed } from './errors.ts';
 import { checkSignal, onAbort } from './signals.ts';
@@ -43,7 +44,7 @@ export class Session {
   constructor(backend: Backend, timeoutMs: number) {
     this.#backend = backend;
     this.#timeoutMs = timeoutMs;
-    this.coordinator = new Coordinator(backend.leases, realClock, timeoutMs);
+    this.coordinator = new Coordinator(backend.leases, realClock, timeoutMs, processName);
   }
 
   check(): void {

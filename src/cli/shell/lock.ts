@@ -7,7 +7,6 @@
  *   0 ─────────────────────────────────────── 70 % ────── 90 % ── 100 % of the TTL
  * ```
  */
-import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasCode } from '../../client/errors.ts';
 import { connect, type Grant } from '../../client/index.ts';
@@ -66,13 +65,7 @@ async function acquireAndRun(
   const { signal } = waiting;
   const kv = await connect(urls, { ...options, signal });
   try {
-    const grant = await kv.lock(name, {
-      ttl,
-      wait,
-      limit,
-      value: `${hostname()} pid ${process.pid}`,
-      signal,
-    });
+    const grant = await kv.lock(name, { ttl, wait, limit, signal });
     interrupted.removeEventListener('abort', stopWaiting);
     const isGone = (): Promise<boolean> =>
       kv.execute(['KVORUM.GUARD', name, grant.token], { signal: AbortSignal.timeout(CONFIRM_MS_MAX) }).then(

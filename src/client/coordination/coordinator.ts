@@ -23,6 +23,7 @@ const TTL_MS_MAX = 365 * 24 * 3_600_000;
 
 export class Coordinator {
   readonly #leases: Leases;
+  readonly #defaultValue: (() => string) | undefined;
   readonly #queues = new LocalQueues();
   /** Claims, and leases that are being granted. */
   readonly #active = new Set<{
@@ -31,8 +32,12 @@ export class Coordinator {
   }>();
   #isClosed = false;
 
-  /** `timeoutMs`: how long to retry a request while the cluster is unreachable. */
-  constructor(service: LeaseService, clock: Clock, timeoutMs: number) {
+  /**
+   * `timeoutMs`: how long to retry a request while the cluster is unreachable. `defaultValue` returns the
+   * value of a lock that is given none.
+   */
+  constructor(service: LeaseService, clock: Clock, timeoutMs: number, defaultValue?: () => string) {
+    this.#defaultValue = defaultValue;
     this.#leases = new Leases(service, clock, timeoutMs);
   }
 
@@ -64,7 +69,8 @@ export class Coordinator {
   /** `hasFunction`: whether the caller runs a function under the lock, and then releases it. */
   async lock(name: string, options: LockOptions = {}, hasFunction = false): Promise<Grant> {
     checked('lock', options, ['wait', 'limit', 'ttl', 'lease', 'value', 'signal']);
-    const { wait = Infinity, limit = 1, lease, ttl = lease?.ttl ?? TTL_MS_DEFAULT, value, signal } = options;
+    const { wait = Infinity, limit = 1, lease, ttl = lease?.ttl ?? TTL_MS_DEFAULT, signal } = options;
+    const { value = this.#defaultValue?.() } = options;
     if (lease !== undefined && !(lease instanceof UserLease))
       throw invalidArgument('lease', lease, 'the result of await lease()');
     if (typeof wait !== 'number' || !(wait >= 0))

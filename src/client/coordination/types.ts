@@ -41,7 +41,7 @@ export interface LockOptions {
   ttl?: number | undefined;
   /** When this lease ends, stops waiting with `NOLEASE`, or releases the lock as `close` does. */
   lease?: Lease | undefined;
-  /** Text that others can read with `leader()`, or in the list of holders. */
+  /** Text that others can read with `leader()`, or in the list of holders. Default: `<host> pid <id>`. */
   value?: string | undefined;
   /** Stops waiting, and rejects with its reason. After the grant, it aborts the signal of the grant. */
   signal?: AbortSignal | undefined;

@@ -1,5 +1,8 @@
 /** The page of locks and leases, and how both appear in the key browser. */
+import { hostname } from 'node:os';
 import { expect, test } from 'vitest';
+import { connect } from '../../../src/client/index.ts';
+import { urlOf } from '../../support/nodes/cluster.ts';
 import { suiteCluster } from '../../support/resources.ts';
 import { click, confirm, expectAccessible, go, post, rowsOf, send, visit, waitForText } from './browser.ts';
 
@@ -46,4 +49,16 @@ test("a lock shows its holder and queue, and revoking another user's lease passe
   await waitForText(page, 'This lease has ended');
   await waitForText(page, `${third} token`);
   expect(await send(node, 'MGET', 'registered', 'plain')).toEqual([null, 'v']);
+});
+
+test('a lock from connect() shows the host and the process that hold it', async () => {
+  const node = await cluster.leader();
+  await using kv = await connect(urlOf(node));
+  await using grant = await kv.lock('report');
+  const page = await visit(node, '#locks?prefix=report');
+  await expect
+    .poll(() => rowsOf(page, 'Locks'))
+    .toEqual([expect.stringContaining(`token ${grant.token} ${hostname().slice(0, 60)}`)]);
+  await go(page, 'report');
+  await waitForText(page, `${hostname()} pid ${process.pid}`);
 });
