@@ -135,6 +135,8 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
   useLayoutEffect(() => {
     if (shownPage.current !== page) heading.current?.focus();
     shownPage.current = page;
+    // On a phone, the navigation is one row that scrolls.
+    document.querySelector('nav [aria-current=page]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
     document.title = `${page.title} · ${node} · kvorum`;
   }, [page]);
   // The browser's Back button can select another database, which an open dialog must not change.

@@ -198,22 +198,20 @@ function Folder(
   const { name, count } = props.row;
   return (
     <tr class="folder" style={indented(props.depth)}>
-      <td>
-        <button class="link data" aria-expanded={props.isOpen} onClick={props.toggle}>
-          <KeyName name={name} folder={props.parent} />
-        </button>
-      </td>
-      <td colSpan={2} class="muted">
-        {counted(count, 'key')}
-      </td>
-      <td>
-        <button
-          class="link danger"
-          aria-label={`Delete ${shownKey(name)}`}
-          onClick={() => props.remove(name)}
-        >
-          Delete
-        </button>
+      <td colSpan={COLUMNS.length}>
+        <div>
+          <button class="link data" aria-expanded={props.isOpen} onClick={props.toggle}>
+            <KeyName name={name} folder={props.parent} />
+          </button>
+          <small>{counted(count, 'key')}</small>
+          <button
+            class="link danger"
+            aria-label={`Delete ${shownKey(name)}`}
+            onClick={() => props.remove(name)}
+          >
+            Delete
+          </button>
+        </div>
       </td>
     </tr>
   );

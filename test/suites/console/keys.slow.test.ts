@@ -114,3 +114,25 @@ test('a stream shows the times of its entries in both orders, and its consumer g
   await expectRows(page, ['1700000000123-0 ann 1'], 'Pending entries');
   await expectAccessible(page);
 });
+
+test("a folder's count and its button follow its name, instead of filling the columns of keys", async () => {
+  await set('u:1', 'u:2');
+  const page = await visit(node, '#keys');
+  await page.setViewportSize({ width: 1600, height: 900 });
+  const table = page.getByRole('table', { name: 'Keys' });
+  const types = (await table.getByRole('columnheader', { name: 'Type' }).boundingBox())!;
+  for (const text of ['2 keys', 'Delete'])
+    expect((await table.getByText(text).boundingBox())!.x).toBeLessThan(types.x);
+});
+
+test('on a phone, the navigation is one row that shows the current page', async () => {
+  const page = await visit(node, '#keys');
+  await page.setViewportSize({ width: 375, height: 667 });
+  expect((await page.getByRole('banner').boundingBox())!.height).toBeLessThan(70);
+  await page.goto(`${urlOf(node)}/#command`);
+  await page.getByRole('heading', { name: 'Command line' }).waitFor();
+  const { x, width } = (await page.getByRole('link', { name: 'Command line' }).boundingBox())!;
+  expect(x + width).toBeLessThanOrEqual(375);
+  const overflowing = `[...document.querySelectorAll('.brand, nav a')].filter((each) => each.scrollWidth > each.clientWidth).length`;
+  expect(await page.evaluate(overflowing)).toBe(0);
+});
