@@ -1,7 +1,11 @@
-import { availableParallelism } from 'node:os';
+import { realpathSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
 import { defineConfig, type TestProjectInlineConfiguration, type ViteUserConfig } from 'vitest/config';
 
 type Project = NonNullable<TestProjectInlineConfiguration['test']>;
+
+// On macOS, the path has a symbolic link, which messages show resolved.
+process.env['TMPDIR'] = realpathSync(tmpdir());
 
 /** One more than the cores, because many unit tests wait for a disk or a socket. */
 const WORKERS = availableParallelism() + 1;
