@@ -84,6 +84,7 @@ const COMMON: readonly (keyof Config)[] = [
   'port',
   'host',
   'dataDir',
+  'temporary',
   'memory',
   'password',
   'clusterEnabled',

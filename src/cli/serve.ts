@@ -23,6 +23,7 @@ import { rejectRedisData } from './redis-data.ts';
 import { acceptFile } from './serve-file.ts';
 import { notifySystemd } from './systemd.ts';
 import { CONFIG_VARIABLE, URL_VARIABLE } from './target/defaults.ts';
+import { createTemporaryDirectory } from './temporary-directory.ts';
 import { noteError } from './visible.ts';
 
 /**
@@ -48,6 +49,7 @@ export async function serve(given: Config, file?: ConfigFile): Promise<void> {
   const stopRequested = stopSignal(log);
   // Sent by a terminal that closes, and by tools that rotate logs. Redis ignores SIGHUP, too.
   process.on('SIGHUP', () => log.info('SIGHUP is ignored; use SIGTERM to stop the node'));
+  if (config.temporary) createTemporaryDirectory(config.dataDir, log);
   attempt(log, 'the health check will assume the default HTTP port', () =>
     recordAddresses(config, process.env),
   );

@@ -705,6 +705,7 @@ class Server {
       driver: () => this.#serving,
       waiting: () => (this.#stage.name === 'joining' ? this.#stage.joining.rejection : waiting()),
       url: () => this.#ownUrl.get(),
+      isTemporary: this.#config.temporary,
       withdrawWaits: (member, signal) => transport.ask(member, WITHDRAW_WAITS_RPC, new Uint8Array(0), signal),
     };
     addMembershipRoutes(this.#http, membership);
@@ -714,6 +715,7 @@ class Server {
       guard: this.#guard,
       shards,
       waiting,
+      isTemporary: this.#config.temporary,
       rpcBytesMax: 2 * forwardedBytesMax(maxRequestBytes),
     });
     addDoctorRoute(this.#http, membership, {

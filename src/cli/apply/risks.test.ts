@@ -53,6 +53,7 @@ const CASES: Record<string, readonly Case[]> = {
     ['10.0.0.1', '0.0.0.0', ''],
   ],
   'data-dir': [['/a', '/b', 'durability']],
+  temporary: [['', 'yes', 'durability']],
   peers: [['n1=http://a:1', 'n1=http://a:1,n2=http://b:1', '']],
   'require-bootstrap-marker': [
     ['yes', '', 'durability'],

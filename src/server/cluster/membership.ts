@@ -65,6 +65,9 @@ const VIEW_MS_MAX = 2_000;
 /** Marks a forwarded request, so that a node that is no longer the leader does not forward it again. */
 export const FORWARDED = 'x-kvorum-forwarded';
 
+export const TEMPORARY_REJECTION =
+  "a node that runs with --temporary keeps no data, so it can't be part of a cluster; start it without that flag";
+
 /** The response to a skip or a retry. `stuck` is the node's state before the operation. */
 export type StuckReply = ClusterView & { readonly stuck: Stuck };
 
@@ -86,6 +89,8 @@ export interface MembershipOptions {
   readonly waiting: () => string;
   /** The URL of this node, as far as the node knows it. */
   readonly url: () => string;
+  /** See `--temporary`. */
+  readonly isTemporary?: boolean;
   /** Calls `FollowerWaits.withdraw` on a member. */
   readonly withdrawWaits?: (member: NodeId, signal: AbortSignal) => Promise<unknown>;
 }
@@ -168,6 +173,7 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
     (request, reply) => {
       const { id, url, incarnation, learner: only = false, replaces } = request.body;
       return atLeader(request, reply, options, async (driver) => {
+        if (options.isTemporary === true) return errorResponse(422, 'invalid', TEMPORARY_REJECTION);
         const learner: Learner = {
           id: asNodeId(id),
           url,

@@ -13,7 +13,8 @@ export function isAutoId({ id, peers }: Pick<Config, 'id' | 'peers'>): boolean {
 
 export function checkCombinations(config: Config): void {
   const { id, port, httpPort, host, peers, announce, join, httpUrl } = config;
-  // First, because a joining node with a leftover --peers must not be told to add itself to that list.
+  if (config.temporary) checkTemporary(config);
+  // Early, because a joining node with a leftover --peers must not be told to add itself to that list.
   checkJoin(config);
   const own = peers?.find((peer) => (isAutoId(config) ? peer.url === httpUrl : peer.id === id));
   if (peers !== null && own === undefined && isAutoId(config)) {
@@ -64,6 +65,16 @@ export function checkCombinations(config: Config): void {
       `--host: clients can't be redirected to ${host}; specify with --announce host:port where they reach this node`,
     );
   }
+}
+
+function checkTemporary(config: Config): void {
+  const names = ['peers', 'join', 'learner', 'replace', 'requireBootstrapMarker', 'backupTo'] as const;
+  const given = names.find((name) => config[name] !== null && config[name] !== false);
+  if (given === undefined) return;
+  const purpose = given === 'backupTo' ? 'would keep copies' : 'is for members of a cluster';
+  throw new ConfigError(
+    `--temporary: the node keeps no data, but --${SETTINGS[given].flag} ${purpose}; leave out one of the two`,
+  );
 }
 
 function checkJoin({ peers, join, learner, replace }: Config): void {
@@ -129,6 +140,7 @@ function missingSecrets(config: Config): string[] {
 /** Returns warnings about a configuration that is allowed but less safe than the default. */
 export function warningsOf(config: Config): string[] {
   const warnings: string[] = [];
+  if (config.temporary) warnings.push('--temporary: the data is not kept; it is deleted when the node exits');
   const missing = missingSecrets(config);
   if (!isLoopback(config.host) && missing.length > 0) {
     warnings.push(

@@ -37,6 +37,7 @@ describe('precedence of flags, variables and defaults', () => {
     expect(readConfig({}, {})).toEqual({
       id: 'n1',
       port: 6380,
+      temporary: false,
       httpPort: 7380,
       host: '127.0.0.1',
       dataDir: './data',

@@ -51,6 +51,8 @@ export interface Config {
   /** The address that all ports are bound to. */
   readonly host: string;
   readonly dataDir: string;
+  /** Whether `dataDir` is a new directory, which `kvorum serve` removes when it exits. */
+  readonly temporary: boolean;
   /**
    * The initial members of the cluster, this node included; `null`: this node bootstraps a single-node
    * cluster.
@@ -277,6 +279,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
         ({ usage }) => usage.hasData,
       ),
     ],
+  },
+  temporary: {
+    flag: 'temporary',
+    argument: null,
+    description:
+      'Keep no data after the node exits. The node uses a new directory in TMPDIR, and cannot be part of a cluster. Rejected with --data-dir, --peers, --join and --backup-to.',
+    default: 'false',
+    read: readSwitch,
+    costs: [cost('durability', 'is turned on', 'the node keeps no data', isTurnedOn)],
   },
   peers: {
     flag: 'peers',

@@ -5,6 +5,9 @@
  * A secret may also be read from a file, named by the variable with the suffix `_FILE`, because containers
  * provide secrets as files.
  */
+import { randomBytes } from 'node:crypto';
+import { tmpdir } from 'node:os';
+import { resolve } from 'node:path';
 import { settingMistake } from '../../formats/typing-mistakes.ts';
 import { type ConfigFile, DIRECTIVES, type FileValue } from './file.ts';
 import { ADDRESS_FILE_VARIABLE } from './address-file.ts';
@@ -47,7 +50,9 @@ export function readUncombined(
   file?: ConfigFile,
 ): Config {
   const names = Object.keys(SETTINGS) as (keyof Config)[];
-  const dataDir = readOne('dataDir', flags.dataDir, environment, file) ?? '';
+  const dataDir = readOne('temporary', flags.temporary, environment, file)
+    ? temporaryPath(flags.dataDir, environment, file)
+    : (readOne('dataDir', flags.dataDir, environment, file) ?? '');
   const unconfirmed = unconfirmedAddresses(file, dataDir, environment);
   // A setting without a default is `null` unless it is specified. The defaults of `httpUrl` and `httpPort`
   // depend on other settings, and are filled in below.
@@ -65,7 +70,22 @@ export function readUncombined(
   }
   const read = given as Omit<Config, 'httpPort'> & { readonly httpPort: number | null };
   const httpUrl = read.httpUrl ?? read.peers?.find(({ id }) => id === read.id)?.url ?? null;
-  return { ...read, httpUrl, httpPort: read.httpPort ?? defaultHttpPort(read, httpUrl) };
+  return { ...read, dataDir, httpUrl, httpPort: read.httpPort ?? defaultHttpPort(read, httpUrl) };
+}
+
+/**
+ * Returns a path that does not exist yet. Only a default directory is replaced: a user who names one expects
+ * the node to keep its data.
+ */
+function temporaryPath(flag: string | true | undefined, environment: Environment, file?: ConfigFile): string {
+  const setting = SETTINGS.dataDir;
+  const line = fromEnvironment(setting, environment) ?? file?.values.get(setting.flag);
+  const source = flag === undefined ? line?.from : `--${setting.flag}`;
+  if (source !== undefined)
+    throw new ConfigError(
+      `--temporary: the node keeps no data, but ${source} names a directory for it; leave out one of the two`,
+    );
+  return resolve(tmpdir(), `kvorum-temporary-${randomBytes(6).toString('hex')}`);
 }
 
 /** Reads one setting, for a command that needs no others; `null` when it is not given. */

@@ -20,10 +20,10 @@ import { parseRanges, type Ranges, rangesText } from '../../store/slots/ranges.t
 import { slotsOf } from '../../store/slots/slot-map.ts';
 import { type Guard, REJECTION_HEADER, REJECTIONS } from '../../transport/identity.ts';
 import { ID_PATTERN } from '../cluster/bootstrap.ts';
-import { URL_SCHEMA } from '../cluster/membership.ts';
+import { TEMPORARY_REJECTION, URL_SCHEMA } from '../cluster/membership.ts';
 import { problemOf, ShardError, hasCode } from '../shards/node.ts';
 import { Operator, type MigrationLimits } from '../shards/admin/operator.ts';
-import { SHARD_RPC_PATH } from '../shards/rpc.ts';
+import { encodeMessage, SHARD_RPC_PATH } from '../shards/rpc.ts';
 import type { Shards } from '../shards/shards.ts';
 import { statusOf } from '../shards/admin/status.ts';
 import type { KeyRpcHandler } from '../shards/key-rpc.ts';
@@ -70,6 +70,8 @@ export interface ShardRouteOptions {
   readonly shards: () => Shards | null;
   readonly waiting: () => string;
   readonly rpcBytesMax: number;
+  /** A temporary node neither changes shards, nor responds to the nodes of others. */
+  readonly isTemporary?: boolean;
 }
 
 export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions): void {
@@ -82,6 +84,10 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
         'secret',
         REJECTIONS.secret.text,
       );
+    if (options.isTemporary === true && request.method !== 'GET')
+      return request.routeOptions.url === SHARD_RPC_PATH
+        ? reply.type(BYTES_TYPE).send(encodeMessage({ error: `ERR ${TEMPORARY_REJECTION}`, reached: false }))
+        : fail(reply, 409, 'refused', TEMPORARY_REJECTION);
     return options.shards() === null
       ? fail(reply.header(REJECTION_HEADER, 'starting'), 503, 'starting', options.waiting())
       : undefined;
