@@ -60,6 +60,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     typesOf: ['embedded'],
     modules: ['files/brand.ts', 'files/errors.ts'],
   },
+  'test-server': { imports: ['common'], typesOf: [], modules: ['server/package-files.ts'] },
   'resp-client': {
     imports: ['common', 'formats'],
     typesOf: ['server'],
@@ -84,7 +85,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'wal',
       'formats',
     ],
-    typesOf: [],
+    typesOf: ['test-server'],
     modules: [
       'transport/certificate.ts',
       'transport/dial.ts',
@@ -98,6 +99,9 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     ],
   },
 };
+
+/** Runs inside the nodes of `kvorum/testing`. */
+const NODE_CONTROLS: Layer = { imports: ['common', 'server', 'store'], typesOf: [] };
 
 /** The client's backend for a directory, which is loaded only on demand. */
 const CLIENT_DIRECTORY: Layer = { imports: ['time', 'common', 'embedded', 'store', 'files'], typesOf: [] };
@@ -169,7 +173,7 @@ export function violations(root: string): string[] {
   for (const file of sources(root)) {
     const path = relative(root, file).split(sep).join('/');
     const folder = path.includes('/') ? path.slice(0, path.indexOf('/')) : '';
-    const layer = path.startsWith('client/directory') ? CLIENT_DIRECTORY : LAYERS[folder];
+    const layer = layerOf(path, folder);
     if (layer === undefined) {
       found.push(`${path}: the folder "${folder}" is not in the layer table; add it there first`);
       continue;
@@ -222,6 +226,11 @@ export function violations(root: string): string[] {
     }
   }
   return [...found, ...cycles(graph)];
+}
+
+function layerOf(path: string, folder: string): Layer | undefined {
+  if (path.startsWith('client/directory')) return CLIENT_DIRECTORY;
+  return path === 'cli/dev/supervisor/node-controls.ts' ? NODE_CONTROLS : LAYERS[folder];
 }
 
 /**

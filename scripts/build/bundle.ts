@@ -28,6 +28,7 @@ const LIBRARY = [
   'embedded/browser',
   'embedded/keyv',
   'client/index',
+  'test-server/index',
 ];
 
 /**

@@ -25,6 +25,13 @@ const INITIAL_SEMI_SPACE = '--min-semi-space-size=4';
 const NO_PRETENURING = '--no-allocation-site-pretenuring';
 const HEAP_FLAGS = ['--max-old-space-size-percentage', '--max-heap-size', OLD_SPACE_FLAG];
 
+/** Returns the flags with which a node of this `--memory` has no need to replace its process. */
+export function nodeFlagsFor(memory: number): string[] {
+  const [oldSpace, semiSpace] = heapFlags(memory);
+  const heapMib = Number(oldSpace.split('=')[1]);
+  return [NO_DEBUGGER, semiSpace, INITIAL_SEMI_SPACE, ...headroomFlags(heapMib), NO_PRETENURING];
+}
+
 /** Returns the flag that has set Node's heap size, if any. */
 export function heapFlagGiven(): string | undefined {
   return HEAP_FLAGS.find((name) => nodeFlag(name) !== undefined);

@@ -19,6 +19,8 @@ export function packageFile(path: string): string {
 export const PROGRAMS = [
   'cli/main',
   'cli/dev/with-parent',
+  'cli/dev/supervisor/main',
+  'cli/dev/supervisor/preload',
   'cli/shell/watchdog/main',
   'cli/shell/watchdog/spawner',
 ] as const;

@@ -31,3 +31,13 @@ export class DevLog {
     }
   }
 }
+
+/** Parses a log line. A line that is not JSON is a startup error, or was truncated when the node exited. */
+export function recordOf(line: string): LogRecord {
+  try {
+    if (line.startsWith('{"level"')) return JSON.parse(line) as LogRecord;
+  } catch {
+    // Not valid JSON, so the line is shown as plain text.
+  }
+  return { level: ERROR, time: Date.now(), msg: line };
+}

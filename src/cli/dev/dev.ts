@@ -14,11 +14,10 @@ import { heapFlagGiven } from '../own-process.ts';
 import { say } from '../visible.ts';
 import { PORT_MAX } from '../../server/addresses.ts';
 import { PEERS_MAX, readFlag, readPath } from '../../server/config/values.ts';
-import { DevLog, ERROR, INFO } from './dev-log.ts';
-import { DevNode, type DevNodeAddress } from './dev-node.ts';
-import { joinShards } from './join-shards.ts';
+import { DevLog, ERROR, INFO, recordOf } from './dev-log.ts';
+import { type DevNodeAddress, joinShards } from './join-shards.ts';
+import { HOST, NodeProcess, OWN_FLAGS, PROXY_FLAGS } from './node-process.ts';
 
-const HOST = '127.0.0.1';
 /** Delay before a node is restarted, so that the user can watch the cluster work without it. */
 const RESTART_AFTER_MS = 10_000;
 const READY_EVERY_MS = 100;
@@ -28,8 +27,11 @@ const SHARDS_MAX = 8;
 const JOIN_TIMEOUT_MS = 30_000;
 /** Written once the shards are joined. From then on, `kvorum dev` leaves their slots to the user. */
 const JOINED_FILE = 'joined.txt';
-const PROXY_FLAGS = /^--(proxy|standalone|cluster-enabled)(=|$)/;
-const OWN_FLAGS = /^--(id|port|http-port|http-url|announce|tls-port|data-dir|peers|join)(=|$)/;
+
+interface DevNode {
+  readonly address: DevNodeAddress;
+  readonly process: NodeProcess;
+}
 
 export interface DevFlags {
   readonly nodes: string;
@@ -65,7 +67,9 @@ export async function dev(flags: DevFlags, settings: readonly string[]): Promise
     const peers = addresses
       .filter(({ shard }) => shard === address.shard)
       .map(({ id, url }) => `${id}=${url}`);
-    return new DevNode(address, [...shared, `--peers=${peers.join()}`, ...own]);
+    const all = [...shared, `--peers=${peers.join()}`, ...own];
+    // Detached, so that Ctrl-C reaches only the parent, which then knows why its nodes exit.
+    return { address, process: new NodeProcess({ flags: all, detached: true }) };
   });
   await new DevCluster(nodes, flags.dataDir, settings).run();
 }
@@ -94,7 +98,7 @@ class DevCluster {
   #stop(): void {
     this.#log.phase = 'stopping';
     this.#stopping.abort();
-    for (const node of this.#nodes) node.stop();
+    for (const node of this.#nodes) node.process.stop();
   }
 
   /** Sleeps. Resolves to false if the cluster is stopping. */
@@ -105,8 +109,8 @@ class DevCluster {
   async #keepRunning(node: DevNode): Promise<void> {
     const { id } = node.address;
     do {
-      const running = node.run((record) => this.#log.add(record));
-      this.#report(INFO, `${id} starts as process ${node.pid}`);
+      const running = node.process.run((line) => this.#log.add({ node: id, ...recordOf(line) }));
+      this.#report(INFO, `${id} starts as process ${node.process.child?.pid}`);
       const end = await running;
       if (this.#stopping.signal.aborted) return;
       if (typeof end === 'number' && end !== 0) {
@@ -192,17 +196,17 @@ function greeting(
   const kvorum = project === 'kvorum' ? 'npm run -s kvorum --' : npm === undefined ? 'kvorum' : 'npx kvorum';
   const table = columns([
     ['NODE', ...ofShards('SHARD'), 'CLIENTS', 'HTTP', 'PROCESS'],
-    ...nodes.map(({ address, pid }) => [
+    ...nodes.map(({ address, process: { child } }) => [
       address.id,
       ...ofShards(address.shard),
       `${HOST}:${address.port}`,
       address.url,
-      `${pid}`,
+      `${child?.pid}`,
     ]),
   ]);
   const tries = columns([
     [`${kvorum} repl :${port} SET greeting hello`, `# or redis-cli -c -p ${port}`],
-    [`kill -9 ${leader.pid}`, `# ${leaders.length > 1 ? 'a' : 'the'} leader: watch here`],
+    [`kill -9 ${leader.process.child?.pid}`, `# ${leaders.length > 1 ? 'a' : 'the'} leader: watch here`],
     [`${kvorum} repl :${port} GET greeting`, '# nothing is lost'],
     [`${kvorum} status --url ${url}`],
     ...ofShards([`${kvorum} shard status --url ${url}`]),

@@ -9,7 +9,13 @@ import { CommandError } from '../../common/command-error.ts';
 import { ServerTarget } from '../repl/server-target.ts';
 import { shardsOf } from '../shard/follow.ts';
 import { hostOf } from '../../server/addresses.ts';
-import type { DevNodeAddress } from './dev-node.ts';
+
+export interface DevNodeAddress {
+  readonly id: string;
+  readonly shard: string;
+  readonly port: number;
+  readonly url: string;
+}
 import { utf8Of } from '../../formats/text.ts';
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Preloaded into the nodes of `kvorum dev`, which holds their standard input open. A node stops when its
- * input closes, so no orphan process remains, however `kvorum dev` exits.
+ * Preloaded into the nodes of `NodeProcess`, whose parent holds their standard input open. A node stops when
+ * its input closes, so no orphan process remains, however the parent exits.
  */
 import { isMainThread } from 'node:worker_threads';
 

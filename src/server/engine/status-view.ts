@@ -195,7 +195,7 @@ export class StatusView {
       electionMs: node.options.electionMs,
       leaderlessMs: leadership.leaderlessMs,
       disk: diskSpace,
-      timeAheadMs: requests.now() - clock.wall() + status.clockOffsetMs,
+      timeAheadMs: requests.now() - memberHealth.time(),
       diskStuckMs: isDiskStuck(node) ? node.now - (node.persist.inFlight?.since ?? 0) : 0,
       expectedStallMs: (member) => expectedStallMs(node, member),
       slowSyncs: memberHealth.slowSyncs,

@@ -1,0 +1,101 @@
+/**
+ * Runs inside a node of `kvorum/testing`, and lets the supervisor control it whatever its users and passwords
+ * are. It wraps three methods of the server, so that the server itself has no code for tests.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { answerCalls } from '../../../common/ipc.ts';
+import { Driver } from '../../../server/engine/driver.ts';
+import { MemberHealth } from '../../../server/health/member-health.ts';
+import { obstacleOf } from '../../../server/http/status-routes.ts';
+import { routeInternal, Router } from '../../../server/routing/router.ts';
+import type { Call } from '../../../store/command.ts';
+import { tickCommand } from '../../../store/commands/leases.ts';
+import { callOf } from '../../../store/table.ts';
+
+const POLL_MS = 2;
+const FLUSHES = [['FLUSHALL'], ['SCRIPT', 'FLUSH'], ['FUNCTION', 'FLUSH']];
+
+const running: { driver?: Driver; router?: Router } = {};
+let offsetMs = 0;
+
+// oxlint-disable typescript/unbound-method -- each is called with its object
+const { start } = Driver.prototype;
+const { attach } = Router.prototype;
+const { time } = MemberHealth.prototype;
+// oxlint-enable typescript/unbound-method
+Driver.prototype.start = function () {
+  running.driver = this;
+  start.call(this);
+};
+Router.prototype.attach = function (shards) {
+  running.router = this;
+  attach.call(this, shards);
+};
+// Only the cluster time moves. A jump of the nodes' own clocks would look like skew, and move leadership.
+MemberHealth.prototype.time = function () {
+  return time.call(this) + offsetMs;
+};
+
+function parts(): Required<typeof running> {
+  const { driver, router } = running;
+  if (driver === undefined || router === undefined) throw new Error('starting');
+  return { driver, router };
+}
+
+async function run(call: Call): Promise<void> {
+  const { driver, router } = parts();
+  const { error } = await router.call(routeInternal(driver, call.command.write), call);
+  if (error !== null) throw new Error(error);
+}
+
+/** Each function rejects with the reason if the node can't do that now. */
+export interface NodeControls {
+  setTimeOffset(ms: number): void;
+  /** Proves that the node's ports are open. */
+  listen(): void;
+  /** Proves that the node is ready, and reaches a leader that has a majority. */
+  serve(): Promise<void>;
+  /** Proves that the node is that leader. */
+  lead(): Promise<void>;
+  transfer(): Promise<void>;
+  /** Removes keys, scripts, functions and leases. */
+  clear(): Promise<void>;
+  /** Advances lease time, and waits until the keys and leases that have expired are removed. */
+  expire(leaseMs: number): Promise<void>;
+}
+
+const controls: NodeControls = {
+  setTimeOffset: (ms) => void (offsetMs = ms),
+  listen: () => void parts(),
+  async serve() {
+    const obstacle = obstacleOf({ name: 'running', driver: parts().driver });
+    if (obstacle !== null) throw new Error(obstacle);
+    await run(callOf(['DBSIZE']));
+  },
+  async lead() {
+    const { driver } = parts();
+    if (driver.leading) await controls.serve();
+    if (!driver.leading || driver.successor !== null) throw new Error('not the leader');
+  },
+  async transfer() {
+    if (!(await parts().driver.transfer(null))) throw new Error('no other node has taken over');
+  },
+  async clear() {
+    const leases = parts().driver.store.leases.list(0, Infinity);
+    const kills = leases.map(({ id }) => ['KVORUM.LEASE', 'KILL', String(id)]);
+    await Promise.all([...FLUSHES, ...kills].map((args) => run(callOf(args))));
+  },
+  async expire(leaseMs) {
+    const { driver } = parts();
+    const { store } = driver;
+    await run({ command: tickCommand, args: [tickCommand.name, String(leaseMs * 1000)] });
+    const now = driver.now();
+    while (driver.leading && (store.hasDue(now) || store.leases.firstOverdue !== undefined))
+      await sleep(POLL_MS);
+    await controls.serve();
+  },
+};
+
+answerCalls(controls);
+// A node that rejects its arguments exits when it has nothing left to do.
+process.channel?.unref();

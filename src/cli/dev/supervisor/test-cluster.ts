@@ -1,0 +1,213 @@
+/** The nodes of one server or cluster of `kvorum/testing`: their faults, their time and their leader. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Layout, NodeAction, Ports, Supervisor } from '../../../test-server/protocol.ts';
+import { Forwarder } from './forwarder.ts';
+import { layOut, reservePorts } from './layout.ts';
+import type { TestNode } from './test-node.ts';
+
+const POLL_MS = 5;
+/** The longest wait for a leader or a node. */
+const WAIT_MS_MAX = 60_000;
+/**
+ * A new connection waits this long for a leader, about as long as with the supplied configuration of HAProxy.
+ */
+const CONNECT_MS_MAX = 10_000;
+/** A node that takes longer to prove its state may be waiting for a leader that has failed. */
+const PROOF_MS_MAX = 1000;
+
+export class TestCluster implements Supervisor {
+  #directory: string | null = null;
+  #nodes: readonly TestNode[] = [];
+  /** The forwarders that lead to the leader. */
+  readonly #front: Forwarder[] = [];
+  #search: Promise<TestNode> | null = null;
+  #timeOffsetMs = 0;
+  #isClosed = false;
+
+  async prepare(size: number | null, args: readonly string[]): Promise<Layout> {
+    const directory = (this.#directory = mkdtempSync(join(tmpdir(), 'kvorum-testing-')));
+    this.#nodes = await layOut(directory, size ?? 1, args);
+    const front = size === null ? this.#node('n1').ports : await this.#openFront();
+    return {
+      directory,
+      front,
+      nodes: this.#nodes.map(({ id, ports }) => ({ id, ...ports })),
+    };
+  }
+
+  async #openFront(): Promise<Ports> {
+    const ports = await reservePorts();
+    for (const kind of ['port', 'httpPort'] as const) {
+      const forwarder = new Forwarder({
+        port: ports[kind],
+        target: async () => {
+          const leader = await this.#findLeader(CONNECT_MS_MAX);
+          return { id: leader.id, port: leader.ports[kind] };
+        },
+        isCut: (_from, to) => this.#node(to).isFrozen || this.#node(to).isIsolated,
+      });
+      this.#front.push(forwarder);
+      await forwarder.listen();
+    }
+    return ports;
+  }
+
+  async restore(): Promise<void> {
+    for (const node of this.#nodes) {
+      node.isIsolated = false;
+      await this.#launch(node);
+      if (node.isFrozen) node.setFrozen(false);
+    }
+    await this.#settle(this.#nodes);
+  }
+
+  async reset(): Promise<void> {
+    await this.restore();
+    await this.#atLeader((leader) => leader.controls.call('clear'));
+  }
+
+  async advanceTime(ms: number): Promise<void> {
+    this.#timeOffsetMs += ms;
+    for (const node of this.#nodes) {
+      const sent = this.#sendTime(node);
+      // A frozen node gets the offset when it resumes.
+      if (!node.isFrozen) await sent;
+    }
+    if (this.#hasMajority) await this.#atLeader((leader) => leader.controls.call('expire', ms));
+  }
+
+  async act(id: string, action: NodeAction): Promise<void> {
+    const node = this.#node(id);
+    if (action === 'kill' || action === 'stop') return node.end(action);
+    if (action === 'start') await this.#launch(node);
+    else node.setFrozen(action === 'freeze');
+    if (action === 'freeze') this.#closeCutConnections();
+    else await this.#settle([node]);
+  }
+
+  async leader(): Promise<string> {
+    return (await this.#findLeader(WAIT_MS_MAX)).id;
+  }
+
+  async transfer(): Promise<string> {
+    if (this.#nodes.filter((node) => node.isAvailable).length < 2)
+      throw new Error('transfer() needs two nodes that run and are neither frozen nor isolated');
+    const former = await this.leader();
+    await this.#atLeader(async (leader) => {
+      if (leader.id === former) await leader.controls.call('transfer');
+    });
+    await this.#settle(this.#nodes.filter((node) => node.isAvailable));
+    return this.leader();
+  }
+
+  isolate(id: string): void {
+    this.#node(id).isIsolated = true;
+    this.#closeCutConnections();
+  }
+
+  async heal(): Promise<void> {
+    for (const node of this.#nodes) node.isIsolated = false;
+    await this.#settle(this.#nodes.filter((node) => node.isAvailable));
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all(this.#nodes.map((node) => node.end('kill')));
+    if (this.#directory !== null) rmSync(this.#directory, { recursive: true, force: true });
+    process.exit();
+  }
+
+  get #hasMajority(): boolean {
+    return 2 * this.#nodes.filter((node) => node.isAvailable).length > this.#nodes.length;
+  }
+
+  #node(id: string): TestNode {
+    const node = this.#nodes.find((each) => each.id === id);
+    if (node === undefined) throw new Error(`there is no node ${id}`);
+    return node;
+  }
+
+  async #launch(node: TestNode): Promise<void> {
+    if (node.isRunning) return;
+    while (node.isExiting) await node.exited;
+    if (this.#isClosed) throw new Error('the nodes are closed');
+    const launched = node.launch();
+    void this.#sendTime(node);
+    await launched;
+  }
+
+  async #sendTime(node: TestNode): Promise<void> {
+    // A node that exits meanwhile gets the offset at its next start.
+    if (node.isRunning) await node.controls.call('setTimeOffset', this.#timeOffsetMs).catch(() => {});
+  }
+
+  #closeCutConnections(): void {
+    for (const forwarder of [...this.#front, ...this.#nodes.map((node) => node.forwarder)])
+      forwarder?.closeCutConnections();
+  }
+
+  /**
+   * Waits until the nodes serve requests. One that can't reach a majority only has to listen. Rejects with
+   * the error of a node that fails.
+   */
+  async #settle(nodes: readonly TestNode[]): Promise<void> {
+    const settle = async (node: TestNode): Promise<void> => {
+      await retry(`${node.id} is not ready`, WAIT_MS_MAX, async () => {
+        if (!node.isRunning || node.isFrozen) return;
+        await prove(node, node.isAvailable && this.#hasMajority ? 'serve' : 'listen');
+      });
+      if (node.failure !== null) throw new Error(node.failure);
+    };
+    await Promise.all(nodes.map(settle));
+  }
+
+  #findLeader(limitMs: number): Promise<TestNode> {
+    return retry('there is no leader', limitMs, async () => {
+      // Hundreds of clients may reconnect together.
+      const leader = await (this.#search ??= this.#searchOnce().finally(() => (this.#search = null)));
+      if (!leader.isAvailable) throw new Error(`${leader.id} has failed`);
+      return leader;
+    });
+  }
+
+  async #searchOnce(): Promise<TestNode> {
+    const available = this.#nodes.filter((node) => node.isAvailable);
+    try {
+      return await Promise.any(available.map((node) => prove(node, 'lead').then(() => node)));
+    } catch {
+      const failures = this.#nodes.flatMap(({ failure }) => failure ?? []);
+      const count = `${available.length} of ${this.#nodes.length} nodes run and are neither frozen nor isolated`;
+      throw new Error([count, ...failures].join('; '));
+    }
+  }
+
+  /** Repeats the action if leadership changes during it. */
+  async #atLeader(action: (leader: TestNode) => Promise<void>): Promise<void> {
+    await retry('the leader has not done that', WAIT_MS_MAX, async () =>
+      action(await this.#findLeader(WAIT_MS_MAX)),
+    );
+  }
+}
+
+async function prove(node: TestNode, state: 'listen' | 'serve' | 'lead'): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  const timeout = new Promise<never>((_, reject) => {
+    timer = setTimeout(() => reject(new Error('no reply')), PROOF_MS_MAX);
+  });
+  await Promise.race([node.controls.call(state), timeout]).finally(() => clearTimeout(timer));
+}
+
+async function retry<T>(problem: string, limitMs: number, attempt: () => Promise<T>): Promise<T> {
+  for (const deadline = performance.now() + limitMs; ; await sleep(POLL_MS))
+    try {
+      return await attempt();
+    } catch (error) {
+      if (performance.now() > deadline)
+        throw new Error(`${problem} after ${limitMs / 1000} s: ${(error as Error).message}`, {
+          cause: error,
+        });
+    }
+}

@@ -1,0 +1,139 @@
+/** `kvorum/testing`, as an application's tests use it. */
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Redis } from 'ioredis';
+import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import type { Addresses, TestCluster, TestServer, TestService } from '../../../src/test-server/index.ts';
+import { disconnectAfterTest, folder, RECONNECTING } from '../../support/resources.ts';
+import { directoryOf, startCluster, startServer } from '../../support/test-server.ts';
+
+const HOUR_MS = 3_600_000;
+const clientOf = ({ url }: Addresses): Redis => disconnectAfterTest(new Redis(url, RECONNECTING));
+const healthOf = async ({ httpUrl }: Addresses) =>
+  (await (await fetch(`${httpUrl}/health`)).json()) as { id: string; role: string; alarms: unknown[] };
+
+function testService(service: () => TestService): void {
+  test('advanceTime moves keys, fields, leases, streams and TIME, and raises no alarm', async () => {
+    const redis = clientOf(service());
+    const lease = String(await redis.call('KVORUM.LEASE', 'GRANT', HOUR_MS));
+    await redis.call('SET', 'leased', '1', 'LEASE', lease);
+    await redis.set('code', '1', 'PX', HOUR_MS);
+    await redis.hset('hash', 'field', '1');
+    await redis.call('HPEXPIRE', 'hash', HOUR_MS, 'FIELDS', 1, 'field');
+    await redis.xgroup('CREATE', 'stream', 'group', '$', 'MKSTREAM');
+    const first = parseInt((await redis.xadd('stream', '*', 'a', '1'))!);
+    await redis.xreadgroup('GROUP', 'group', 'reader', 'STREAMS', 'stream', '>');
+
+    await service().advanceTime(HOUR_MS / 2);
+    expect(await redis.dbsize()).toBe(4);
+    await service().advanceTime(HOUR_MS / 2 + 1);
+    expect([await redis.dbsize(), await redis.keys('*')]).toEqual([1, ['stream']]);
+    expect(await redis.xpending('stream', 'group', 'IDLE', HOUR_MS, '-', '+', 1)).toHaveLength(1);
+    expect(parseInt((await redis.xadd('stream', '*', 'a', '2'))!)).toBeGreaterThan(first + HOUR_MS);
+    expect(Number((await redis.time())[0]) * 1000 + 1000).toBeGreaterThan(first + HOUR_MS);
+    expect((await healthOf(service())).alarms).not.toContainEqual(
+      expect.objectContaining({ name: expect.stringMatching(/clock|time/) }),
+    );
+  });
+
+  test('reset removes keys, scripts, functions and leases, and keeps connections', async () => {
+    const redis = clientOf(service());
+    await redis.select(3);
+    await redis.set('key', '1');
+    const sha = String(await redis.script('LOAD', 'return 1'));
+    await redis.function('LOAD', "#!lua name=lib\nredis.register_function('f', function() return 1 end)");
+    const lease = String(await redis.call('KVORUM.LEASE', 'GRANT', HOUR_MS));
+    const id = await redis.client('ID');
+    await service().reset();
+    expect(await redis.client('ID')).toBe(id);
+    expect([await redis.dbsize(), await redis.script('EXISTS', sha), await redis.function('LIST')]).toEqual([
+      0,
+      [0],
+      [],
+    ]);
+    expect(await redis.call('KVORUM.LEASE', 'MRENEW', lease)).toEqual([0]);
+  });
+}
+
+describe('a server', () => {
+  let server: TestServer;
+  beforeAll(async () => {
+    vi.stubEnv('KVORUM_PASSWORD', 'not for tests').stubEnv('NODE_OPTIONS', '--require=missing');
+    const file = join(folder(afterAll), 'my settings.conf');
+    writeFileSync(file, 'maxmemory-policy allkeys-lru\n');
+    server = await startServer({ args: [file, '--maxmemory', '10mb', '--databases=4'] }).finally(() =>
+      vi.unstubAllEnvs(),
+    );
+  });
+  beforeEach(() => server.reset());
+  afterAll(() => server.close());
+
+  testService(() => server);
+
+  test('takes flags, directives and a file as arguments', async () => {
+    const redis = clientOf(server);
+    const names = ['maxmemory', 'maxmemory-policy', 'databases'];
+    const values = await Promise.all(names.map(async (name) => (await redis.config('GET', name))[1]));
+    expect(values).toEqual(['10485760', 'allkeys-lru', '4']);
+  });
+
+  test('keeps its address, data and time through a crash, and refuses connections meanwhile', async () => {
+    const redis = clientOf(server);
+    await redis.pipeline().set('kept', '1').set('expires', '1', 'PX', HOUR_MS).exec();
+    await server.kill();
+    await expect(fetch(server.httpUrl)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } });
+    await expect(server.freeze()).rejects.toThrow('n1 is not running');
+    await server.advanceTime(HOUR_MS + 1);
+    await server.start();
+    expect(await redis.mget('kept', 'expires')).toEqual(['1', null]);
+  });
+
+  test('rejects a wrong option or argument by its name', async () => {
+    const cases: [() => Promise<unknown>, string][] = [
+      [() => startServer({ port: 1 } as never), 'port is not an option'],
+      [() => startServer({ args: '--proxy' } as never), "option args: '--proxy'"],
+      [() => startServer({ args: ['--port', '1'] }), 'remove --port'],
+      [() => startServer({ args: ['--maxmemory 10mb'] }), 'contains a space'],
+      [() => startServer({ args: ['--fsync', 'often'] }), '--fsync: "often"'],
+      [() => startCluster({ nodes: 10 }), 'option nodes: 10'],
+      [() => server.advanceTime(-1), 'advanceTime(): -1'],
+    ];
+    for (const [call, message] of cases) await expect(call()).rejects.toThrow(message);
+  });
+
+  test('close removes the directory of a frozen node', async () => {
+    await server.freeze();
+    await server.close();
+    expect(existsSync(directoryOf(server))).toBe(false);
+    await expect(server.reset()).rejects.toThrow('close() was called');
+  });
+});
+
+describe('a cluster', () => {
+  let cluster: TestCluster;
+  beforeAll(async () => void (cluster = await startCluster()));
+  beforeEach(() => cluster.reset());
+  afterAll(() => cluster.close());
+
+  testService(() => cluster);
+
+  test('its address leads to the successor of a leader that is killed, frozen or isolated', async () => {
+    const redis = clientOf(cluster);
+    for (const fault of ['kill', 'freeze', 'isolate'] as const) {
+      await cluster.reset();
+      await redis.set('key', fault);
+      const former = await cluster.leader();
+      await (fault === 'isolate' ? cluster.isolate(former) : former[fault]());
+      expect(await redis.get('key')).toBe(fault);
+      const leader = await cluster.leader();
+      expect(leader).not.toBe(former);
+      expect(await healthOf(cluster)).toMatchObject({ id: leader.id, role: 'leader' });
+    }
+  });
+
+  test('transfer returns the new leader', async () => {
+    const former = await cluster.leader();
+    const leader = await cluster.transfer();
+    expect([(await healthOf(former)).role, (await healthOf(leader)).role]).toEqual(['follower', 'leader']);
+  });
+});
