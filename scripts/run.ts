@@ -56,6 +56,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       rolling: 'bench/rolling.ts',
       shards: 'bench/shards.ts',
       start: 'bench/start.ts',
+      idle: 'bench/idle.ts',
       builds: 'bench/builds.ts',
       tables: 'bench/tables/main.ts',
       transactions: 'bench/transactions.ts',
