@@ -13,8 +13,9 @@ const FLAGS: Readonly<Record<string, number>> = {
 };
 
 /**
- * Call when the node has started, because optimizing the code that loads it would only delay that. Flags that
- * Node was started with keep their values.
+ * Call when the node gets load. Optimizing the code that starts it would delay the start, and optimizing its
+ * timers would double the CPU time of its first idle minutes. Flags that Node was started with keep their
+ * values.
  */
 export function optimizeSooner(): void {
   for (const [name, value] of Object.entries(FLAGS))

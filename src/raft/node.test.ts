@@ -38,6 +38,16 @@ test('a new cluster has a leader after three heartbeats, long before an election
   expect(['a', 'b', 'c'].filter((name) => trio.node(name).role.name === 'leader')).toHaveLength(1);
 });
 
+test('a leader sends heartbeats at a regular tick, also if they are not due yet', () => {
+  const trio = Trio.ledBy('a');
+  trio.feed('a', { type: 'tick', diskLow: false, isRegular: true });
+  trio.passQuietly(1);
+  trio.feed('a', { type: 'tick', diskLow: false });
+  expect(trio.node('b').leaderContact).toBe(trio.now - 1);
+  trio.feed('a', { type: 'tick', diskLow: false, isRegular: true });
+  expect(trio.node('b').leaderContact).toBe(trio.now);
+});
+
 test('a write is not committed before a majority has it on disk', () => {
   const trio = Trio.ledBy('a');
   trio.slowDisks.add(asNodeId('b')).add(asNodeId('c'));

@@ -265,7 +265,7 @@ function dispatch(node: Node, event: Event): void {
       node.diskLow = event.diskLow;
       if (event.diskProgressed === true && node.persist.inFlight !== null)
         node.persist.inFlight.since = node.now;
-      onTick(node);
+      onTick(node, event.isRegular === true);
       if (node.role.name === 'leader' && event.readLeaseMs !== undefined)
         configureReadLease(node, node.role, event.readLeaseMs);
       compactUnneeded(node);
@@ -391,7 +391,7 @@ function evict({ log, role, limits, appliedIndex, applyLimit, commitIndex, durab
   log.evict(asIndex(unneeded), limits.cacheBytes * UNNEEDED_SHARE);
 }
 
-function onTick(node: Node): void {
+function onTick(node: Node, isRegular: boolean): void {
   const { role } = node;
   if (role.name !== 'leader' && isInGracePeriod(node)) return;
   if (node.forwardedReads.size > 0 || node.confirmedReads.length > 0) expireForwardedReads(node);
@@ -405,7 +405,7 @@ function onTick(node: Node): void {
   if (node.role !== role) return;
   transferIfUnfit(node, role);
   promoteLearners(node, role);
-  if (node.now >= role.heartbeatAt) broadcastHeartbeats(node, role);
+  if (isRegular || node.now >= role.heartbeatAt) broadcastHeartbeats(node, role);
 }
 
 /**

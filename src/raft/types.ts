@@ -348,6 +348,8 @@ export type Event = EventBase &
   (
     | {
         readonly type: 'tick';
+        /** Set once per heartbeat interval. A leader then sends heartbeats even if they are not due yet. */
+        readonly isRegular?: boolean;
         readonly diskLow: boolean;
         readonly diskProgressed?: boolean;
         readonly readLeaseMs?: number;

@@ -179,6 +179,8 @@ export interface Supervisor {
   watch(obstacle: () => string | null): void;
   /** Called often while a slow request blocks the event loop and makes progress. */
   onBusy(): void;
+  /** Called once, when the node has processed its first few requests or entries. */
+  onLoad?(): void;
 }
 
 /**
@@ -192,7 +194,7 @@ export async function startServer(
   onFatal: (error: unknown) => void = crashProcess,
   supervisor?: Supervisor,
 ): Promise<RunningServer> {
-  const server = new Server(config, onFatal, () => supervisor?.onBusy());
+  const server = new Server(config, onFatal, supervisor);
   supervisor?.watch(() => server.obstacle);
   try {
     return await server.start();
@@ -208,7 +210,7 @@ class Server {
   /** `dataDir`, resolved at the start. */
   readonly #directory: string;
   readonly #onFatal: (error: unknown) => void;
-  readonly #onBusy: () => void;
+  readonly #supervisor: Supervisor | undefined;
   readonly #logger: Logger;
   readonly #limits: LimitLog;
   readonly #guard: Guard;
@@ -262,11 +264,11 @@ class Server {
   /** Functions that cancel the timers. */
   readonly #timers: (() => void)[] = [];
 
-  constructor(config: NodeConfig, onFatal: (error: unknown) => void, onBusy: () => void) {
+  constructor(config: NodeConfig, onFatal: (error: unknown) => void, supervisor?: Supervisor) {
     this.#config = config;
     this.#directory = resolvedDirectory(config.dataDir);
     this.#onFatal = onFatal;
-    this.#onBusy = onBusy;
+    this.#supervisor = supervisor;
     this.#logger = newLogger(config, this.#console.timeline.logged);
     this.#limits = new LimitLog(systemClock, this.#logger);
     this.#guard = new Guard(config.clusterSecret);
@@ -548,6 +550,7 @@ class Server {
       heapBytes: this.#heap.bytes,
       hasHeadroom: HEADROOM_BYTES > 0 || undefined,
       heartbeatMs: LINK_HEARTBEAT_MS,
+      every: systemClock.every,
       electionBeats: (2 * ELECTION_HEARTBEATS * this.#config.heartbeatMs) / LINK_HEARTBEAT_MS,
       courier: this.#tls?.newCourier(),
       logger: this.#logger,
@@ -766,7 +769,7 @@ class Server {
     const { id, fsync, fsyncIntervalMs, memory } = this.#config;
     const opened = await Wal.open({
       directory: this.#directory,
-      storage: { ...directStorage(memory ?? machineMemoryShare(), atCallbackEnd), every: systemClock.every },
+      storage: directStorage(memory ?? machineMemoryShare(), atCallbackEnd, systemClock.every),
       fsync,
       fsyncIntervalMs,
       identity: { clusterId: beginning?.clusterId ?? '', nodeId: id, group: GROUP },
@@ -818,7 +821,8 @@ class Server {
         urls: peerUrls(this.#config.peers),
         settings: sharedSettings(this.#config),
         onFatal: this.#onFatal,
-        onBusy: this.#onBusy,
+        onBusy: () => this.#supervisor?.onBusy(),
+        onLoad: () => this.#supervisor?.onLoad?.(),
       },
       transport,
     );

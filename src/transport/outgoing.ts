@@ -1,5 +1,6 @@
 /** The sending end of a stream: the response to a peer's long-lived `GET`, into which frames are written. */
 import type { ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
 import { descriptorOf, NO_DESCRIPTOR, writeNow } from './raw-socket.ts';
 
 /** A stream whose queued bytes don't move for this many milliseconds is closed, to free its memory. */
@@ -17,6 +18,8 @@ export class OutgoingStream {
   readonly #queueBytesMax: number;
   readonly #linkHeartbeat: () => Buffer;
   readonly #carriesHealth: boolean;
+  /** `null` if the frames have to pass through the response. */
+  readonly #socket: Socket | null = null;
   #fd = NO_DESCRIPTOR;
   /** The frames of this event loop turn, and their size. */
   #chunks: Uint8Array[] = [];
@@ -63,6 +66,7 @@ export class OutgoingStream {
     });
     response.write(linkHeartbeat());
     if (response.socket === null || response.chunkedEncoding) return;
+    this.#socket = response.socket;
     this.#fd = descriptorOf(response.socket, () => (this.#fd = NO_DESCRIPTOR));
   }
 
@@ -90,8 +94,9 @@ export class OutgoingStream {
     const response = this.#response;
     this.#chunks = [];
     this.#bytes = 0;
-    if (this.#fd !== NO_DESCRIPTOR && bytes <= DIRECT_BYTES_MAX && response.writableLength === 0) {
+    if (this.#socket?.writable === true && bytes <= DIRECT_BYTES_MAX && response.writableLength === 0) {
       const whole = chunks[0]?.length === bytes ? chunks[0] : Buffer.concat(chunks, bytes);
+      if (this.#fd === NO_DESCRIPTOR) return void this.#socket.write(whole);
       const written = writeNow(this.#fd, whole, 0, bytes);
       if (written < bytes) response.write(whole.subarray(written));
       return;
@@ -101,9 +106,8 @@ export class OutgoingStream {
     response.uncork();
   }
 
-  /** Call once per link heartbeat interval. `now`: monotonic time in milliseconds. */
+  /** Call once per link heartbeat interval, and {@link flush} later. `now`: monotonic time in ms. */
   beat(now: number): void {
-    this.flush();
     const queued = this.#response.writableLength;
     if (queued > 0) {
       // No heartbeat, because it couldn't overtake the queued frames.
@@ -111,10 +115,7 @@ export class OutgoingStream {
       return;
     }
     this.#stalledSince = 0;
-    if (this.#idle || this.#carriesHealth) {
-      this.write([this.#linkHeartbeat()]);
-      this.flush();
-    }
+    if (this.#idle || this.#carriesHealth) this.write([this.#linkHeartbeat()]);
     this.#idle = true;
   }
 

@@ -195,17 +195,18 @@ export class Peer {
   }
 
   /**
-   * Keeps idle streams alive, ends silent ones, and reopens streams when this node's URL has changed. `now`:
-   * monotonic time in ms.
+   * Keeps idle streams alive, ends silent ones, and reopens streams when this node's URL has changed. Call
+   * {@link flush} later. `now`: monotonic time in ms.
    */
   beat(now: number): void {
     const { identity, electionBeats = 0 } = this.#options;
     this.#rpc.beat();
     if (this.#closed) return;
+    const { url } = identity;
     for (const lane of LANES) {
       this.#outgoing[lane]?.beat(now);
       this.#incoming[lane].beat(Math.max(SILENT_BEATS_MAX, lane === 'control' ? electionBeats : 0));
-      if (this.#advertisedUrl[lane] !== identity.url) this.#incoming[lane].renew();
+      if (this.#advertisedUrl[lane] !== url) this.#incoming[lane].renew();
     }
   }
 

@@ -111,6 +111,8 @@ export interface TransportOptions extends IdentityOptions, PeerHooks {
    * counts as dead.
    */
   readonly heartbeatMs: number;
+  /** Starts the timer of the link heartbeats, and returns a function that stops it. */
+  readonly every: (ms: number, callback: () => void) => () => void;
   readonly snapshots: SnapshotSource;
   /**
    * Messages to the peer were dropped, or lost with a stream. At most once per turn, never from inside
@@ -164,7 +166,7 @@ export class Transport {
   /** The channels that peers have opened. They outlast a change of the peer's URL. */
   readonly #channels = new Map<ChannelServer, Member>();
   readonly #rejectionLogged = new Map<Rejection, number>();
-  readonly #heartbeatTimer: NodeJS.Timeout;
+  readonly #stopHeartbeats: () => void;
   #flushScheduled = false;
   /** Whether this turn of the event loop has called {@link flushWhileBusy}. */
   #isBusy = false;
@@ -175,17 +177,19 @@ export class Transport {
     this.#options = options;
     this.#identity = new Identity(options);
     this.#silenceMsMax = SILENT_BEATS_MAX * options.heartbeatMs;
-    this.#heartbeatTimer = setInterval(() => this.#beat(), options.heartbeatMs);
-    this.#heartbeatTimer.unref();
+    this.#stopHeartbeats = options.every(options.heartbeatMs, () => this.#beat());
   }
 
   #beat(): void {
     const now = performance.now();
     for (const peer of this.#peers.values()) peer.beat(now);
+    // Raft's heartbeats may follow in the same callback, and then share the packets.
+    if (this.#peers.size > 0) this.#flushSoon();
     for (const [peer, beats] of this.#leaving) {
       this.#leaving.set(peer, beats + 1);
       if (beats < REMOVAL_BEATS) peer.beat(now);
       else this.#disconnect(peer);
+      peer.flush();
     }
     const active = new Set<NodeId>();
     for (const [channel, { id }] of this.#channels) if (channel.hasInput) active.add(id);
@@ -321,11 +325,14 @@ export class Transport {
     if (this.#closed) return;
     const peer = this.#peers.get(to);
     if (peer === undefined || !peer.send(message)) this.#reportUnreachable(to);
-    else if (!this.#flushScheduled) {
-      // `setImmediate` would make the frames wait for all other sockets of this turn.
-      this.#flushScheduled = true;
-      atCallbackEnd(this.#endTurn);
-    }
+    else this.#flushSoon();
+  }
+
+  #flushSoon(): void {
+    if (this.#flushScheduled) return;
+    // `setImmediate` would make the frames wait for all other sockets of this turn.
+    this.#flushScheduled = true;
+    atCallbackEnd(this.#endTurn);
   }
 
   /**
@@ -401,7 +408,7 @@ export class Transport {
   /** Closes all streams and transfers, in both directions. No callback follows. */
   async close(): Promise<void> {
     this.#closed = true;
-    clearInterval(this.#heartbeatTimer);
+    this.#stopHeartbeats();
     const peers = [...this.#peers.values(), ...this.#leaving.keys()];
     this.#peers.clear();
     this.#leaving.clear();

@@ -37,10 +37,11 @@ const MEMORY_BYTES_MIN = 512 * 1024 * 1024;
 export function directStorage(
   memory: number,
   nextTick: NextTick = (task) => process.nextTick(task),
+  every?: Storage['every'],
 ): Storage {
-  if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return diskStorage();
+  if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return diskStorage(undefined, every);
   const shared: DirectWriteState = { writes: 0, thread: null, isSupported: true, nextTick };
-  const storage = diskStorage((path, handle, guard) => new DirectFile(path, handle, guard, shared));
+  const storage = diskStorage((path, handle, guard) => new DirectFile(path, handle, guard, shared), every);
   return {
     ...storage,
     async lock(directory, onLost) {

@@ -29,7 +29,7 @@
  * most one interval old, so they cost no system call.
  */
 import { randomBytes } from 'node:crypto';
-import { constants, rmSync } from 'node:fs';
+import { constants, rmSync, statSync } from 'node:fs';
 import { open, readFile, unlink } from 'node:fs/promises';
 import { uptime } from 'node:os';
 import { join } from 'node:path';
@@ -37,7 +37,7 @@ import { realClock, sleep } from '../time/real-clock.ts';
 import { type Anchor, gone } from './anchor.ts';
 import { WalError, nullIfMissing } from './errors.ts';
 import { inheritOwner } from './file-owner.ts';
-import type { DirectoryGuard } from './storage.ts';
+import type { DirectoryGuard, Storage } from './storage.ts';
 
 const FILE = 'lease';
 const NAME_BYTES = 16;
@@ -77,6 +77,7 @@ export interface LeaseOptions {
   /** Called when another process has taken over the directory, or it is gone. */
   readonly onLost: (error: WalError) => void;
   readonly checkIntervalMs: number;
+  readonly every: Storage['every'];
 }
 
 export class Lease implements DirectoryGuard {
@@ -109,7 +110,7 @@ export class Lease implements DirectoryGuard {
       if (seenAt === null) continue;
       lease.#confirmedAt = seenAt;
       lease.#foundAt = seenAt.monotonic;
-      lease.#stopChecks = realClock.every(options.checkIntervalMs / 2, () => void lease.#tick());
+      lease.#stopChecks = options.every(options.checkIntervalMs / 2, () => void lease.#tick());
       return lease;
     }
   }
@@ -247,7 +248,9 @@ export class Lease implements DirectoryGuard {
   async #checkNow(): Promise<void> {
     const { directory, shared, isUntouched } = this.#options;
     const startedAt = now();
-    const found = await this.#inPlace(() => readLease(directory));
+    const found = await this.#inPlace(async () =>
+      !shared && this.#isMissing() ? null : readLease(directory),
+    );
     if (this.#lost !== null) return;
     // Another process may have taken the directory and released it again.
     if (found === null && this.#hasExpired() && !(await isUntouched()))
@@ -264,6 +267,11 @@ export class Lease implements DirectoryGuard {
     if (ours && !shared && this.#count >= TAKEOVER_CHECKS) await this.#inPlace(() => unlink(this.#path));
     else await this.#write();
     if (!ours && found !== null && this.#hasExpired()) this.#lose(takenOver(directory));
+  }
+
+  /** On a local disk, this is much cheaper than an attempt to read the file. */
+  #isMissing(): boolean {
+    return statSync(this.#path, { throwIfNoEntry: false }) === undefined;
   }
 
   #lose(error: WalError): void {

@@ -16,6 +16,8 @@
  */
 import { lstat, readdir, statfs, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
+import { realClock } from '../time/real-clock.ts';
+import type { Storage } from './storage.ts';
 import { Anchor } from './anchor.ts';
 import { type WalError, nullIfMissing } from './errors.ts';
 import { inheritOwner } from './file-owner.ts';
@@ -68,6 +70,7 @@ export async function lockDirectory(
   onLost: (error: WalError) => void = () => undefined,
   checkIntervalMs: number = CHECK_INTERVAL_MS,
   onTaken: (lease: Lease) => void = () => undefined,
+  every: Storage['every'] = (ms, task) => realClock.every(ms, task),
 ): Promise<() => Promise<void>> {
   const { base, close } = await shortPathTo(directory);
   const anchor = new Anchor();
@@ -90,6 +93,7 @@ export async function lockDirectory(
       traces: [`${directory}/lock-${socket.number}`],
       onLost,
       checkIntervalMs,
+      every,
     });
     if (leases.size === 0) process.on('exit', abandonAll);
     leases.add(lease);

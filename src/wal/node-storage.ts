@@ -32,6 +32,7 @@ const TRANSFER_BYTES_MAX = 256 * 1024 * 1024;
 export function diskStorage(
   wrap: (path: string, handle: FileHandle, guard: DirectoryGuard) => StorageFile = (path, handle, guard) =>
     new NodeFile(path, handle, guard),
+  every: Storage['every'] = (periodMs, task) => realClock.every(periodMs, task),
 ): Storage {
   const guards = new Map<string, DirectoryGuard>();
   const keyOf = (directory: string): string => dirname(join(directory, 'file'));
@@ -55,14 +56,20 @@ export function diskStorage(
     },
     async lock(directory, onLost) {
       const key = keyOf(directory);
-      const unlock = await lockDirectory(directory, onLost, undefined, (lease) => guards.set(key, lease));
+      const unlock = await lockDirectory(
+        directory,
+        onLost,
+        undefined,
+        (lease) => guards.set(key, lease),
+        every,
+      );
       return () => {
         guards.delete(key);
         return unlock();
       };
     },
     guardOf,
-    every: (periodMs, task) => realClock.every(periodMs, task),
+    every,
     random: randomBytes,
   };
 }

@@ -154,7 +154,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   #poller: NodeJS.Timeout | null = null;
   #pause: { readonly what: 'all' | 'writes'; readonly until: number } | null = null;
   #pauseTimer: NodeJS.Timeout | null = null;
-  readonly #sampler: NodeJS.Timeout;
+  readonly #stopSampling: () => void;
   /** The counters at the last sample, and the time of that sample. */
   #sampled = { at: 0, commands: 0, inputBytes: 0, outputBytes: 0 };
   /** Ends the startup period, in which requests wait for the node to catch up. */
@@ -246,7 +246,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
       peakMemory: 0,
     };
     if (!engine.caughtUp) this.#startTimer = setTimeout(() => this.#endStartup(), LEADER_WAIT_MS).unref();
-    this.#sampler = setInterval(() => this.#sample(), SAMPLE_MS).unref();
+    this.#stopSampling = systemClock.every(SAMPLE_MS, () => this.#sample());
   }
 
   /** Binds the port. Rejects with the system error if that fails. */
@@ -285,7 +285,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     const backlog = { isEmpty: () => this.connections.size === 0, progress: () => readingProgress(readers) };
     await drain(backlog, systemClock, deadline);
     for (const connection of this.connections.values()) connection.destroy();
-    clearInterval(this.#sampler);
+    this.#stopSampling();
     this.subscriberCounts.stop();
     if (this.#poller !== null) clearInterval(this.#poller);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);

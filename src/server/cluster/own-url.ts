@@ -40,9 +40,11 @@ export class OwnUrl {
   get(): string {
     const known = this.#driver?.view.url ?? null;
     if (known !== null && this.#outdatedUrl !== null && known !== this.#outdatedUrl) return known;
+    if (this.#config.httpUrl !== null) return this.#config.httpUrl;
     const bound = this.#bound(known);
-    const elsewhere = known !== null && new URL(known).hostname !== new URL(bound).hostname;
-    return this.#config.httpUrl ?? (elsewhere ? known : bound);
+    const elsewhere =
+      known !== null && known !== bound && new URL(known).hostname !== new URL(bound).hostname;
+    return elsewhere ? known : bound;
   }
 
   /**

@@ -51,6 +51,8 @@ export interface DriverOptions
   readonly onFatal: (error: unknown) => void;
   /** Called often while a slow request blocks the event loop and makes progress. */
   readonly onBusy?: () => void;
+  /** Called once, when the node has processed its first few requests or entries. */
+  readonly onLoad?: () => void;
   /** Returns how long an entry has taken, for a simulation in which the clock stands still meanwhile. */
   readonly simulatedApplyMs?: (entry: Entry) => number;
   /** False turns off `batching/delays.ts`, so that tests can show that no guarantee depends on it. */

@@ -36,7 +36,7 @@ import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
 import { Activity } from '../activity/activity.ts';
-import type { HealthReport } from '../health/health-report.ts';
+import { type HealthReport, isSameState } from '../health/health-report.ts';
 import { MemberHealth } from '../health/member-health.ts';
 import { LeadershipLog } from '../health/leadership-log.ts';
 import { MemberMemory } from '../health/member-memory.ts';
@@ -66,6 +66,7 @@ import { Requests } from './requests.ts';
 import { Snapshotter } from './snapshotter.ts';
 import { StatusView, type ShardSources } from './status-view.ts';
 import { StoreEvents } from './store-events.ts';
+import { Idleness } from './idleness.ts';
 import { Ticker } from './ticker.ts';
 import { assertDataFits } from './too-much-data.ts';
 import { leaseStateOf } from '../../raft/read-lease.ts';
@@ -78,6 +79,8 @@ const EXPIRE_EVERY_MS = 100;
 const ALARMS_EVERY_MS = 1000;
 /** How often the node checks whether it is short of CPU. */
 const CPU_EVERY_MS = 1000;
+/** The number of requests and entries after which `onLoad` is called. A start takes fewer. */
+const LOAD_COUNT = 100;
 /** An entry is received, written to the log and decoded, each time into new memory. */
 const ENTRY_COPIES = 3;
 /** Election timeouts are this many heartbeats, up to twice as many. */
@@ -118,6 +121,8 @@ export class Driver implements Engine {
   readonly #changes = new PendingChanges();
   readonly #fitCheck: FitCheck;
   readonly #ticker: Ticker;
+  readonly #idleness: Idleness;
+  #workUntilLoad = LOAD_COUNT;
   readonly pacer: ApplyPacer;
   readonly #events: Plain<Event>[] = [];
   #stepping = false;
@@ -148,7 +153,8 @@ export class Driver implements Engine {
     const { id, heartbeatMs, seed, clock, store, logger } = options;
     const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
     this.#node = openNode({ id, heartbeatMs, electionMs, seed }, options.recovered, clock.monotonic());
-    this.#ticker = new Ticker(this.#node, clock, () => this.#tick());
+    this.#ticker = new Ticker(this.#node, clock, (isRegular) => this.#tick(isRegular));
+    this.#idleness = new Idleness(this.#node, clock);
     this.pacer = new ApplyPacer(clock, () => this.#step({ type: 'applyMore' }));
     this.#recovering = this.#node.recovering;
     this.#rescue = new Rescue(this.#node, logger, options.crashes);
@@ -346,7 +352,8 @@ export class Driver implements Engine {
     this.#ticker.start();
     this.#timers = [
       clock.every(EXPIRE_EVERY_MS, () => {
-        this.memberMemory.checkHeap(this.pendingBytes);
+        this.#idleness.sampleLoad();
+        if (!this.#idleness.isIdle()) this.memberMemory.checkHeap(this.pendingBytes);
         this.view.recordEntryAges();
         this.#requests.expire();
         this.#version.log();
@@ -354,6 +361,10 @@ export class Driver implements Engine {
         if (this.leading && this.replicaCheck.waits(this.#requests.now())) this.#requests.advanceTime();
       }),
       clock.every(CPU_EVERY_MS, () => {
+        if (this.#idleness.isIdle()) {
+          this.memberMemory.checkHeap(this.pendingBytes);
+          this.#reviewHealth();
+        }
         this.activity.stalls.update();
         this.#expectStall(this.id, this.activity.stalls.cpu.expectedStallMs(this.store.bytes));
       }),
@@ -366,12 +377,17 @@ export class Driver implements Engine {
     if (this.isStuck) this.#logAlarms();
   }
 
-  #tick(): void {
+  #reviewHealth(): void {
     this.#memberHealth.update();
     this.#updateFitness();
     this.diskSpace.isQuorumLow = this.leading && this.#memberHealth.quorumLacksSpace();
+  }
+
+  #tick(isRegular: boolean = false): void {
+    if (!isRegular || !this.#idleness.isIdle()) this.#reviewHealth();
     this.#step({
       type: 'tick',
+      isRegular,
       diskLow: this.diskSpace.acceptedWrites !== 'all',
       diskProgressed: this.diskSpace.takeProgress(),
       readLeaseMs: this.#readLeaseMs,
@@ -512,8 +528,10 @@ export class Driver implements Engine {
 
   /** Returns the member's latest report. */
   onHealthReport(from: NodeId, bytes: Uint8Array): HealthReport | undefined {
+    const before = this.#memberHealth.reportOf(from);
     this.#memberHealth.onReport(from, bytes);
     const report = this.#memberHealth.reportOf(from);
+    if (!isSameState(before, report) || !this.#memberHealth.isTimeSteady) this.#idleness.changed();
     if (report !== undefined) this.#lag.onReport(from, report, this.#options.clock.monotonic());
     this.#expectStall(from, report?.stallMs ?? 0);
     if (report?.apply !== undefined && !this.#stopped) this.#healing.onReport(from, report.apply);
@@ -525,14 +543,17 @@ export class Driver implements Engine {
       { peer },
       `${peer} is down: its streams closed and a new connection was refused`,
     );
+    this.#idleness.changed();
     this.#step({ type: 'peerDown', peer });
   }
 
   onUnreachable(peer: NodeId): void {
+    this.#idleness.changed();
     this.#step({ type: 'unreachable', peer });
   }
 
   onPeerFacts(peer: NodeId, facts: PeerFacts): void {
+    this.#idleness.changed();
     this.members.onFacts(peer, facts);
     this.#version.onPeerFormat(facts.logFormat);
     if (this.lacksInitialCalls) this.#options.clock.soon(() => this.#requests.flush());
@@ -634,7 +655,12 @@ export class Driver implements Engine {
 
   submit(lane: Lane, request: Request): void {
     this.#log.countRequest();
+    this.#countWork();
     this.#requests.submit(lane, request);
+  }
+
+  #countWork(): void {
+    if (this.#workUntilLoad > 0 && --this.#workUntilLoad === 0) this.#options.onLoad?.();
   }
 
   get largestUnappliedBytes(): number {
@@ -799,6 +825,7 @@ export class Driver implements Engine {
         this.#peers.send(effect.to, effect.message);
         break;
       case 'apply':
+        this.#countWork();
         this.#applyNext(effect.entry, effect.hasMore);
         break;
       case 'commitAnnounced':

@@ -4,7 +4,7 @@ import { systemClock } from '../clock.ts';
 import { Ticker } from './ticker.ts';
 
 let node: {
-  role: { name: string; heartbeatAt?: number; leaseWaitEnd?: number | null };
+  role: { name: string; heartbeatAt?: number; since?: number; leaseWaitEnd?: number | null };
   electionDeadline: number;
   now: number;
 };
@@ -39,12 +39,20 @@ test('an election deadline gets its own tick, which repeats until the deadline m
   expect(ticks).toEqual([100, 148, 169, 190]);
 });
 
-test('a leader ticks when its heartbeat is due, also if a later tick is pending', () => {
-  ticker.tickBy(90);
-  node.role = { name: 'leader', heartbeatAt: 60, leaseWaitEnd: null };
+test('a leader needs no tick besides the regular ones for its heartbeats', () => {
+  node.role = { name: 'leader', heartbeatAt: 60, since: 0, leaseWaitEnd: null };
   ticker.update();
-  vi.advanceTimersByTime(70);
-  expect(ticks).toEqual([61]);
+  vi.advanceTimersByTime(350);
+  expect(ticks).toEqual([100, 200, 300]);
+});
+
+test('a new leader ticks for its first heartbeat, also if a later tick is pending', () => {
+  vi.advanceTimersByTime((node.now = 10));
+  ticker.tickBy(90);
+  node.role = { name: 'leader', heartbeatAt: 0, since: 10, leaseWaitEnd: null };
+  ticker.update();
+  vi.advanceTimersByTime(5);
+  expect(ticks).toEqual([11]);
 });
 
 test('a new leader ticks when it may begin to commit', () => {

@@ -1,7 +1,7 @@
 /**
  * Decides when the Raft core gets a tick. A short fixed interval would wake an idle node for nothing. So
- * there is one tick per heartbeat interval, which is enough for most timeouts, and another one exactly when a
- * heartbeat or an election is due, or a new leader may begin to commit.
+ * there is one tick per heartbeat interval, which is enough for most timeouts, and at which a leader sends
+ * its heartbeats. There is another one exactly when an election is due, or a new leader may begin to commit.
  */
 import type { Node } from '../../raft/state.ts';
 import type { Clock } from '../clock.ts';
@@ -12,7 +12,7 @@ const EXTRA_TICKS_MAX = 5;
 export class Ticker {
   readonly #node: Node;
   readonly #clock: Clock;
-  readonly #tick: () => void;
+  readonly #tick: (isRegular: boolean) => void;
   /** `null` unless running. */
   #stopRegular: (() => void) | null = null;
   #cancelExtra: (() => void) | null = null;
@@ -20,14 +20,14 @@ export class Ticker {
   #last = -Infinity;
   #next = Infinity;
 
-  constructor(node: Node, clock: Clock, tick: () => void) {
+  constructor(node: Node, clock: Clock, tick: (isRegular: boolean) => void) {
     this.#node = node;
     this.#clock = clock;
     this.#tick = tick;
   }
 
   start(): void {
-    this.#stopRegular = this.#clock.every(this.#node.options.heartbeatMs, this.#tick);
+    this.#stopRegular = this.#clock.every(this.#node.options.heartbeatMs, () => this.#tick(true));
   }
 
   stop(): void {
@@ -39,9 +39,13 @@ export class Ticker {
   /** Call after a step of the core, which may have changed its deadline. */
   update(): void {
     const { role, electionDeadline, now, options } = this.#node;
-    const deadline = role.name === 'leader' ? role.heartbeatAt : electionDeadline;
-    if (deadline <= now + options.heartbeatMs) this.tickBy(deadline);
-    if (role.name === 'leader' && role.leaseWaitEnd !== null) this.#tickAt(role.leaseWaitEnd);
+    if (role.name !== 'leader') {
+      if (electionDeadline <= now + options.heartbeatMs) this.tickBy(electionDeadline);
+      return;
+    }
+    // A new leader has sent no heartbeat yet.
+    if (role.heartbeatAt < role.since) this.tickBy(now);
+    if (role.leaseWaitEnd !== null) this.#tickAt(role.leaseWaitEnd);
   }
 
   /** Requests a tick at `deadline`, or as soon after it as the rate allows. */
@@ -61,6 +65,6 @@ export class Ticker {
   readonly #expired = (): void => {
     this.#next = Infinity;
     this.#last = this.#clock.monotonic();
-    this.#tick();
+    this.#tick(false);
   };
 }

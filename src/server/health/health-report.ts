@@ -110,3 +110,13 @@ function isApplyReport(value: unknown): value is ApplyReport {
   if (stuck !== null) numbers.push(stuck?.entry, stuck?.needs, stuck?.capacityBytes);
   return numbers.every(Number.isFinite);
 }
+
+/** Whether two reports of a member agree in what its fitness and the memory limit are derived from. */
+export function isSameState(one: HealthReport | undefined, other: HealthReport | undefined): boolean {
+  return (
+    one?.trouble === other?.trouble &&
+    one?.syncMs === other?.syncMs &&
+    one?.apply?.applied === other?.apply?.applied &&
+    one?.agreedCapacity === other?.agreedCapacity
+  );
+}

@@ -150,6 +150,11 @@ export class MemberHealth {
     return this.#majorityOffset === null ? 0 : this.#wall - clock.monotonic() - this.#majorityOffset;
   }
 
+  /** Whether this node's clock is close to the majority's, and no jump of that waits to be followed. */
+  get isTimeSteady(): boolean {
+    return this.#stepSince === null && Math.abs(this.clockOffsetMs) < STEP_MS;
+  }
+
   /** The fsync latency here and on the connected voters, in ms, if this disk is slow; otherwise `null`. */
   get slowSyncs(): { readonly ownMs: number; readonly othersMs: number } | null {
     const ownMs = this.#syncMs;

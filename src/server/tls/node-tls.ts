@@ -59,7 +59,7 @@ export class NodeTls {
   /** The version of the files that are in use. They are not read again until it changes. */
   #loadedVersion: string | null = null;
   #problem: string | null = null;
-  #timer: NodeJS.Timeout | null = null;
+  #stopPolling: (() => void) | undefined;
 
   private constructor(config: Config, logger: Logger, read: () => Promise<TlsFiles>, first: Credentials) {
     this.allowPlain = config.tlsAllowPlain;
@@ -100,8 +100,10 @@ export class NodeTls {
   start(url: () => string): void {
     dialWith({ context: () => this.#credentials.context, nodesOnly: true, allowPlain: this.allowPlain });
     this.#logCertificate('TLS is on');
-    const poll = (): void => void this.poll(hostOf(url())).then(() => this.#timer?.refresh());
-    this.#timer = setTimeout(poll, POLL_INTERVAL_MS).unref();
+    let polling: Promise<unknown> | null = null;
+    this.#stopPolling = systemClock.every(POLL_INTERVAL_MS, () => {
+      polling ??= this.poll(hostOf(url())).then(() => (polling = null));
+    });
   }
 
   newCourier(): Courier {
@@ -112,8 +114,7 @@ export class NodeTls {
 
   /** Stops polling the files. Later requests still use TLS. */
   stop(): void {
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#timer = null;
+    this.#stopPolling?.();
   }
 
   /** The most recent valid credentials. */

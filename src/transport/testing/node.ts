@@ -101,6 +101,10 @@ export async function startNode(watch: Watch, name: string, options: NodeOptions
   const clusterId = options.clusterId === undefined ? 'test' : options.clusterId;
   let url = '';
   const transport = new Transport({
+    every: (ms, callback) => {
+      const timer = setInterval(callback, ms).unref();
+      return () => clearInterval(timer);
+    },
     self: { id, group: asGroupId('main'), incarnation },
     clusterId: () => clusterId,
     guard: new Guard(options.secret ?? null),
