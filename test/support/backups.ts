@@ -2,12 +2,12 @@
 import { type Cluster, type NodeProcess, urlOf } from './nodes/cluster.ts';
 import { Sharded } from './nodes/sharded.ts';
 import { kvorum } from './processes.ts';
-import { emptyCluster, startCluster } from './resources.ts';
+import { emptyCluster, startProcessCluster } from './resources.ts';
 import { until, waitFor } from './wait.ts';
 
 /** Starts a cluster with `--proxy`, so that every node accepts every request. */
 export function started(size: number, args: readonly string[] = []): Promise<Cluster> {
-  return startCluster(size, ['--proxy', ...args]);
+  return startProcessCluster(size, ['--proxy', ...args]);
 }
 
 /** Returns the flags that make `kvorum restore` create this node's data directory. */

@@ -17,8 +17,8 @@ export function emptyCluster(args: readonly string[] = []): Cluster {
   return cluster;
 }
 
-/** Starts a cluster for this test: see {@link Cluster.bootstrap}. */
-export function startCluster(size: number, args?: readonly string[], main?: string): Promise<Cluster> {
+/** Starts a cluster for a test that needs more than `kvorum/testing`: see {@link Cluster.bootstrap}. */
+export function startProcessCluster(size: number, args?: readonly string[], main?: string): Promise<Cluster> {
   return emptyCluster(args).bootstrap(size, main);
 }
 

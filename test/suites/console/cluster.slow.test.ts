@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import type { Page } from 'playwright-core';
 import { expect, onTestFinished, test } from 'vitest';
 import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
-import { connectTo, startCluster, suiteCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster, suiteCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { PreviousRelease } from '../../support/release.ts';
 import {
@@ -176,7 +176,7 @@ test("a follower shows the leader's slow log, the node that lags, and the loss o
 test('a member that runs an older release is labelled as such', async () => {
   const release = await PreviousRelease.checkOut();
   onTestFinished(() => release.remove());
-  const mixed = await startCluster(1, [], release.main);
+  const mixed = await startProcessCluster(1, [], release.main);
   const old = await mixed.leader();
   const page = await visit(await mixed.join('n2', old));
   await waitForText(cardOf(page, old), 'older release');

@@ -3,7 +3,7 @@ import type { Page } from 'playwright-core';
 import { expect, test } from 'vitest';
 import { LONG_HEARTBEAT } from '../../support/nodes/cluster.ts';
 import { repeatDuringTest } from '../../support/repeat.ts';
-import { connectTo, startCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster } from '../../support/resources.ts';
 import { lines } from '../../support/resp-client.ts';
 import { expectAccessible, go, rowsOf, send, visit, waitForText } from './browser.ts';
 
@@ -18,7 +18,7 @@ async function inspect(page: Page, name: string): Promise<void> {
 }
 
 test("a large prefix, and a proxy's hot key and noisy client, come first and stay text", async () => {
-  const cluster = await startCluster(2, ['--proxy', ...LONG_HEARTBEAT]);
+  const cluster = await startProcessCluster(2, ['--proxy', ...LONG_HEARTBEAT]);
   const [leader, proxy] = [await cluster.leader(), await cluster.follower()];
   const [quiet, noisy] = [await connectTo(leader), await connectTo(proxy)];
   await quiet.send([

@@ -3,7 +3,7 @@
  * times are only printed.
  */
 import { expect, test } from 'vitest';
-import { connectTo, startCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster } from '../../support/resources.ts';
 import { click, confirm, rowsOf, send, visit, waitForText } from './browser.ts';
 
 const FILL = `for i = ARGV[1] + 1, ARGV[1] + 5000 do
@@ -16,7 +16,7 @@ new PerformanceObserver((tasks) => {
 }).observe({ type: 'longtask' })`;
 
 test('a million keys are counted, searched and deleted with small responses and a small page', async () => {
-  const node = await (await startCluster(1)).leader();
+  const node = await (await startProcessCluster(1)).leader();
   const client = await connectTo(node);
   for (let from = 0; from < 500_000; from += 5000) await client.call('EVAL', FILL, '0', `${from}`);
   const page = await visit(node, '#clients');

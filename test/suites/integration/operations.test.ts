@@ -1,9 +1,9 @@
 /** The SAVE, FAILOVER and SHUTDOWN commands on real nodes. */
 import { expect, test } from 'vitest';
-import { ioredisOf, RECONNECTING, startCluster } from '../../support/resources.ts';
+import { ioredisOf, RECONNECTING, startProcessCluster } from '../../support/resources.ts';
 
 test('SAVE takes a snapshot, FAILOVER transfers leadership to the given node, and SHUTDOWN exits cleanly', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   const client = ioredisOf(leader, RECONNECTING);
   for (let at = 0; at < 100; at += 1) await client.set(`key:${at}`, 'value');

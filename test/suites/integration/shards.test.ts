@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { NodeCheck } from '../../../src/server/shards/admin/operator.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
-import { startCluster } from '../../support/resources.ts';
+import { startProcessCluster } from '../../support/resources.ts';
 import { call, lines, send } from '../../support/resp-client.ts';
 import { Cluster, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
@@ -256,7 +256,7 @@ describe('nodes that redirect', () => {
   });
 
   test('a shard with a different password or number of databases cannot be added', async () => {
-    const other = await startCluster(1, ['--password', 'secret', '--databases', '4']);
+    const other = await startProcessCluster(1, ['--password', 'secret', '--databases', '4']);
     await expect(sharded.add('s3', other)).rejects.toThrow(/(?=.*--password is given)(?=.*--databases is 4)/);
   });
 

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import { FORWARDED } from '../../../src/server/cluster/membership.ts';
 import { kvorum } from '../../support/processes.ts';
-import { startCluster } from '../../support/resources.ts';
+import { startProcessCluster } from '../../support/resources.ts';
 import { lines, send, type WireReply } from '../../support/resp-client.ts';
 import { until, waitFor } from '../../support/wait.ts';
 import { Cluster, LONG_HEARTBEAT, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
@@ -195,7 +195,7 @@ test('a command of the CLI is logged where it arrives, and by the leader that it
 });
 
 test('a restart does not log the replayed changes again', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const [node] = cluster.nodes as [NodeProcess];
   await send(node, ['FLUSHALL'], ['SHUTDOWN']).catch(() => {});
   await cluster.ended(node);

@@ -7,7 +7,7 @@ import { archived, restored } from '../../support/backups.ts';
 import { canMount, fill, MiB, onSmallDisk } from '../../support/faults/small-disk.ts';
 import { request } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
-import { emptyCluster, folder, startCluster } from '../../support/resources.ts';
+import { emptyCluster, folder, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 
@@ -85,7 +85,7 @@ test.runIf(canMount())(
     // The free space must stay between the reserve and what a write needs, so the log must not vary much.
     const { cluster, backups, overwrite, alarms } = await setUp(320 * MiB, ['--snapshot-entries', '16']);
     const otherBackups = folder();
-    const other = await startCluster(1, ['--backup-to', otherBackups, '--backup-log-every', '1s']);
+    const other = await startProcessCluster(1, ['--backup-to', otherBackups, '--backup-log-every', '1s']);
     const [sharded, otherNode] = [new Sharded(cluster, other), await other.leader()];
     await sharded.addAll();
     await sharded.move(`${await call<number>(otherNode, 'CLUSTER', 'KEYSLOT', 'moved')}`, 's2');

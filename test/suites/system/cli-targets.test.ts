@@ -18,7 +18,7 @@ import {
   connectTo,
   emptyCluster,
   folder,
-  startCluster,
+  startProcessCluster,
   stopAfterTest,
   suiteCluster,
 } from '../../support/resources.ts';
@@ -237,7 +237,7 @@ describe('a node with a password and a secret', () => {
 
 test('membership changes and scheduled backups are reported as JSON', async () => {
   const backups = folder();
-  const cluster = await startCluster(1, ['--backup-to', backups]);
+  const cluster = await startProcessCluster(1, ['--backup-to', backups]);
   const [first, second] = [await cluster.leader(), await cluster.add('n2', ['--join', 'wait'])];
   cluster.spawn(second);
   await until(
@@ -270,7 +270,7 @@ test('membership changes and scheduled backups are reported as JSON', async () =
 });
 
 test('backups and upgrades of several shards are reported as one JSON object', async () => {
-  const sharded = new Sharded(await startCluster(1), await startCluster(1));
+  const sharded = new Sharded(await startProcessCluster(1), await startProcessCluster(1));
   await sharded.addAll();
   const [url, path] = [`--url ${(await sharded.leader('s2')).port}`, join(folder(), 'all')];
   const report = (await jsonOf(`backup ${path} ${url}`, {})) as { files: { file: string }[] };
@@ -298,7 +298,7 @@ test('a Sentinel port is reported as such', async () => {
 });
 
 test('a port that a node names is not used if another cluster responds there', async () => {
-  const [other, cluster] = [await startCluster(1), emptyCluster()];
+  const [other, cluster] = [await startProcessCluster(1), emptyCluster()];
   const [wrong, mapped] = [await other.leader(), await freePort()];
   const node = await cluster.add('n1', ['--announce', `127.0.0.1:${wrong.port}`, '--http-url', urlOf(wrong)]);
   await cluster.launch(node);

@@ -12,7 +12,7 @@ import { Reader, sourcesOf } from '../../support/examples.ts';
 import { freePort } from '../../support/ports.ts';
 import { kvorum, startKvorum, tryKvorum } from '../../support/processes.ts';
 import { startRedis } from '../../support/redis-process.ts';
-import { emptyCluster, folder, startCluster, stopAfterTest } from '../../support/resources.ts';
+import { emptyCluster, folder, startProcessCluster, stopAfterTest } from '../../support/resources.ts';
 import { call, lines, plain, send } from '../../support/resp-client.ts';
 import { until, waitFor } from '../../support/wait.ts';
 
@@ -115,7 +115,7 @@ describe.runIf(hasTool('redis-server'))('files that Redis has written', () => {
     );
     const repliesAt = async (server: { port: number }) =>
       (await send(server, ...probes)).map((reply) => JSON.stringify(plain(reply)).split(' ')[0]);
-    const cluster = await startCluster(1, ['--config', path]);
+    const cluster = await startProcessCluster(1, ['--config', path]);
     expect(await repliesAt(await cluster.leader())).toEqual(await repliesAt(redis));
   });
 });
@@ -154,7 +154,7 @@ test.each([1, 3])('a new cluster of %i has its users from the first request on',
 
 test('a stale file undoes nothing after a restart, a join or a restore, and its lines are reported', async () => {
   const path = fileWith(DECLARED);
-  const cluster = await startCluster(1, [path, '--cluster-secret', 'a-secret-of-the-nodes']);
+  const cluster = await startProcessCluster(1, [path, '--cluster-secret', 'a-secret-of-the-nodes']);
   const node = await cluster.leader();
   const changes = [
     'CONFIG SET maxmemory-policy noeviction',
@@ -194,7 +194,7 @@ test('a stale file undoes nothing after a restart, a join or a restore, and its 
 
 test('ACL LOAD succeeds only while the cluster has the users of the ACL file', async () => {
   const users = fileWith('user guest on >word ~* +@all');
-  const cluster = await startCluster(1, [fileWith(`aclfile ${users}`)]);
+  const cluster = await startProcessCluster(1, [fileWith(`aclfile ${users}`)]);
   const node = await cluster.leader();
   const load = async (): Promise<unknown> => (await send(node, ...lines('SET a 1', 'ACL LOAD')))[1];
   expect(await load()).toBe('OK');
@@ -219,8 +219,8 @@ test('ACL LOAD succeeds only while the cluster has the users of the ACL file', a
 
 test('a new shard takes the users of the first, whatever its own file declares', async () => {
   const [main, added] = await Promise.all([
-    startCluster(1, [fileWith(DECLARED)]),
-    startCluster(1, [fileWith(`${DECLARED}\nuser extra`)]),
+    startProcessCluster(1, [fileWith(DECLARED)]),
+    startProcessCluster(1, [fileWith(`${DECLARED}\nuser extra`)]),
   ]);
   const sharded = new Sharded(main, added);
   sharded.login = lines('AUTH admin sesame');
@@ -242,7 +242,7 @@ test("the manual's file passes the check, and its memory sizes the heap", async 
   for (const name of ['password', 'cluster-secret']) writeFileSync(join(reader.cwd, name), `${name}\n`);
   await reader.runCommands(sourcesOf(page, 'Check a file', 'sh')[0]);
   expect(existsSync(join(reader.cwd, 'data'))).toBe(false);
-  const node = await (await startCluster(1, [path])).leader();
+  const node = await (await startProcessCluster(1, [path])).leader();
   const [, info] = await send(node, ...lines('AUTH password', 'INFO memory'));
   expect(Number(/^maxmemory:(\d+)/m.exec(info as string)?.[1]) / 2 ** 20).toBeCloseTo(215, -2);
 });

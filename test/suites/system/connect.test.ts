@@ -8,7 +8,7 @@ import { Sharded } from '../../support/nodes/sharded.ts';
 import { hasTool } from '../../support/tools.ts';
 import { testConformance } from '../../support/client-conformance.ts';
 import { Program, run, startKvorum } from '../../support/processes.ts';
-import { emptyCluster, folder, startCluster, suiteCluster } from '../../support/resources.ts';
+import { emptyCluster, folder, startProcessCluster, suiteCluster } from '../../support/resources.ts';
 import { AS_CA, AS_CLIENT, AS_NODE, flagsFor, issue, saved } from './tls/certificates.ts';
 
 const ENTRIES = ['../../../src/client/index.ts', '../../../dist/client/index.js'].map(
@@ -95,7 +95,7 @@ describe('two shards', () => {
 test.each(['SIGSTOP', 'SIGKILL'] as const)(
   'a lock, its waiter and writes survive %s of the leader',
   async (signal) => {
-    const cluster = await startCluster(3);
+    const cluster = await startProcessCluster(3);
     const urls = cluster.nodes.map(urlOf);
     await using kv = await connect(urls, { timeout: 60_000 });
     await using other = await connect(urls, { timeout: 60_000 });

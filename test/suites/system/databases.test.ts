@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { watch } from '../../../src/client/index.ts';
 import { splitWords } from '../../../src/store/base/split-words.ts';
 import { LONG_HEARTBEAT, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
-import { connectTo, ioredisOf, startCluster, suiteCluster } from '../../support/resources.ts';
+import { connectTo, ioredisOf, startProcessCluster, suiteCluster } from '../../support/resources.ts';
 import { plain } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 
@@ -142,7 +142,7 @@ describe.each(['follower', 'leader'] as const)('on a %s', (role) => {
 });
 
 test('lowering --databases keeps every key reachable, whether it is in the snapshot or in the log after it', async () => {
-  const alone = await startCluster(1);
+  const alone = await startProcessCluster(1);
   const node = alone.nodes[0]!;
   await (await connect(node))('SELECT 5; SET a 5; SAVE; SELECT 9; SET a 9');
   await alone.kill(node);

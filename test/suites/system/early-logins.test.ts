@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
-import { emptyCluster, folder, startCluster } from '../../support/resources.ts';
+import { emptyCluster, folder, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { waitFor } from '../../support/wait.ts';
 
@@ -22,7 +22,7 @@ test('the nodes of a new cluster whose file turns off the default user never rep
 });
 
 test('a node whose file needs no login replies to PING when it restarts without a majority', async () => {
-  const cluster = await startCluster(2);
+  const cluster = await startProcessCluster(2);
   await cluster.killAll();
   cluster.spawn(cluster.nodes[0]!);
   expect(await firstPing(cluster.nodes[0]!)).toBe('PONG');

@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import { expect, onTestFinished, test } from 'vitest';
 import { ExactlyOnce } from '../../../examples/exactly-once.ts';
 import type { Cluster } from '../../support/nodes/cluster.ts';
-import { ioredisOf, startCluster } from '../../support/resources.ts';
+import { ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 
@@ -19,7 +19,7 @@ async function replaceLeader(cluster: Cluster): Promise<void> {
 }
 
 test('INCR in a session is applied exactly once while leaders are killed and snapshots are taken and installed', async () => {
-  const cluster = await startCluster(3, ['--snapshot-entries', '50']);
+  const cluster = await startProcessCluster(3, ['--snapshot-entries', '50']);
   const addresses = cluster.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
   const admin = new Redis((await cluster.leader()).port);
   await admin.call('ACL', 'SETUSER', 'shop', 'on', '>s3cret', '~counter', '+@all');
@@ -50,7 +50,7 @@ test('INCR in a session is applied exactly once while leaders are killed and sna
 });
 
 test('a plain client of a follower with --proxy keeps every acknowledged write when the leader is killed', async () => {
-  const cluster = await startCluster(3, ['--proxy']);
+  const cluster = await startProcessCluster(3, ['--proxy']);
   const leader = await cluster.leader();
   const follower = await cluster.follower();
   const acknowledged: string[] = [];
@@ -95,7 +95,7 @@ test('a plain client of a follower with --proxy keeps every acknowledged write w
 });
 
 test('transactions, WATCH and pipelines work through a proxy', async () => {
-  const cluster = await startCluster(3, ['--proxy']);
+  const cluster = await startProcessCluster(3, ['--proxy']);
   const follower = await cluster.follower();
   const [one, two] = [ioredisOf(follower), ioredisOf(await cluster.leader())];
   expect(await one.multi().set('m', '1').incr('m').get('m').exec()).toEqual([

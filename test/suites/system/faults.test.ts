@@ -2,7 +2,7 @@ import { readdirSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import { expect, onTestFinished, test } from 'vitest';
-import { ioredisOf, startCluster } from '../../support/resources.ts';
+import { ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until, waitFor } from '../../support/wait.ts';
 import { Writers, type WritersOptions } from '../../support/writers.ts';
@@ -20,7 +20,7 @@ const WRITERS: WritersOptions = {
 };
 
 test('kill -9 of the leader under load loses no acknowledged write, and a new leader serves', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const writers = new Writers(cluster.nodes, WRITERS);
   const { acknowledged, lost } = await writers.during(async () => {
     for (let round = 0; round < 3; round += 1) {
@@ -37,7 +37,7 @@ test('kill -9 of the leader under load loses no acknowledged write, and a new le
 });
 
 test('every acknowledged write survives when all nodes are killed simultaneously', async () => {
-  const cluster = await startCluster(3, ['--snapshot-entries', '200']);
+  const cluster = await startProcessCluster(3, ['--snapshot-entries', '200']);
   const writers = new Writers(cluster.nodes, WRITERS);
   const { lost } = await writers.during(async () => {
     await writers.progress(3000);
@@ -49,7 +49,7 @@ test('every acknowledged write survives when all nodes are killed simultaneously
 });
 
 test('a node that was down for a long time receives a snapshot, catches up, and can become leader', async () => {
-  const cluster = await startCluster(3, ['--snapshot-entries', '100']);
+  const cluster = await startProcessCluster(3, ['--snapshot-entries', '100']);
   const leader = await cluster.leader();
   const [away, other] = cluster.nodes.filter((node) => node !== leader);
   await cluster.converged();
@@ -79,7 +79,7 @@ test('a node that was down for a long time receives a snapshot, catches up, and 
 });
 
 test('SIGTERM transfers leadership and exits with code 0', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   expect(await cluster.kill(leader, 'SIGTERM')).toBe(0);
   expect(cluster.logOf(leader)).toContain('leadership transferred');
@@ -87,7 +87,7 @@ test('SIGTERM transfers leadership and exits with code 0', async () => {
 });
 
 test('a leader that shuts down redirects busy clients before it closes their connections', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   const client = createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${leader.port}` }] });
   client.on('error', () => undefined);
@@ -117,7 +117,7 @@ test('a leader that shuts down redirects busy clients before it closes their con
 });
 
 test('without a majority a write fails instead of hanging, and service resumes when the majority returns', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   const others = cluster.nodes.filter((node) => node !== leader);
   const client = ioredisOf(leader);
@@ -134,7 +134,7 @@ test('without a majority a write fails instead of hanging, and service resumes w
 });
 
 test('a single node keeps all data across kill -9 and SIGTERM', async () => {
-  const cluster = await startCluster(1, ['--snapshot-entries', '50']);
+  const cluster = await startProcessCluster(1, ['--snapshot-entries', '50']);
   const node = cluster.nodes[0]!;
   let count = 0;
   for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL'] as const) {

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import type { DeclarationsResponse } from '../../../src/server/http/declarations-route.ts';
 import type { NodeStatus } from '../../../src/server/status.ts';
 import { urlOf } from '../../support/nodes/cluster.ts';
-import { folder, startCluster } from '../../support/resources.ts';
+import { folder, startProcessCluster } from '../../support/resources.ts';
 import { call, lines, plain, send } from '../../support/resp-client.ts';
 
 const SECRET = 'a-secret-of-the-nodes';
@@ -13,7 +13,7 @@ const SECRET = 'a-secret-of-the-nodes';
 test('alarms follow the edits of a file, and the changes of the cluster', async () => {
   const path = join(folder(), 'kvorum.conf');
   writeFileSync(path, 'maxmemory-policy allkeys-lru\n');
-  const node = await (await startCluster(1, [path])).leader();
+  const node = await (await startProcessCluster(1, [path])).leader();
   const texts = async (): Promise<string[]> => {
     const { alarms } = (await (await fetch(`${urlOf(node)}/v1/status`)).json()) as NodeStatus;
     return alarms.map(({ name, message }) => `${name}: ${message}`);
@@ -42,7 +42,7 @@ test('alarms follow the edits of a file, and the changes of the cluster', async 
 });
 
 test('an update keeps old passwords, and restores neither a revoked password nor permissions', async () => {
-  const cluster = await startCluster(1, ['--cluster-secret', SECRET, '--password', 'first']);
+  const cluster = await startProcessCluster(1, ['--cluster-secret', SECRET, '--password', 'first']);
   const node = await cluster.leader();
   await send(
     node,

@@ -5,7 +5,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { infoOf } from '../../../src/resp-client/replies.ts';
 import { LONG_HEARTBEAT, urlOf } from '../../support/nodes/cluster.ts';
 import { kvorum } from '../../support/processes.ts';
-import { connectTo, folder, startCluster, suiteCluster } from '../../support/resources.ts';
+import { connectTo, folder, startProcessCluster, suiteCluster } from '../../support/resources.ts';
 import { call, lines } from '../../support/resp-client.ts';
 
 describe('three nodes', () => {
@@ -49,7 +49,7 @@ describe('three nodes', () => {
 });
 
 test('ten backups at 90 % of the limit complete under saturating HINCRBY', { timeout: 400_000 }, async () => {
-  const cluster = await startCluster(1, ['--memory', '256mb']);
+  const cluster = await startProcessCluster(1, ['--memory', '256mb']);
   const node = await cluster.leader();
   const client = await connectTo(node);
   const fields = Array.from({ length: 250 }, (_, at) => [`counter-of-the-day:${at}`, '100000']).flat();

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { infoOf } from '../../../src/resp-client/replies.ts';
 import { memoryOf } from '../../support/nodes/cluster.ts';
-import { connectTo, startCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster } from '../../support/resources.ts';
 import { ReplyError } from '../../support/resp-client.ts';
 
 const MEMORY_MIB = Number(process.env['KVORUM_TEST_MEMORY_MIB'] ?? 256);
@@ -49,7 +49,7 @@ const HISTORIES: [name: string, first: Write, second: Write][] = [
 ];
 
 test.each(HISTORIES)('a node that was full of %s stays within --memory', async (_name, first, second) => {
-  const cluster = await startCluster(1, ['--memory', `${MEMORY_MIB}mb`, '--fsync', 'never']);
+  const cluster = await startProcessCluster(1, ['--memory', `${MEMORY_MIB}mb`, '--fsync', 'never']);
   const node = await cluster.leader();
   const client = await connectTo(node);
   const fill = async (prefix: string, write: Write): Promise<number> => {

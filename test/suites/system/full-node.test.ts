@@ -13,7 +13,7 @@ import { canMount, fill, MiB, onSmallDisk } from '../../support/faults/small-dis
 import { type Cluster, urlOf } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { startRedis } from '../../support/redis-process.ts';
-import { connectTo, emptyCluster, startCluster } from '../../support/resources.ts';
+import { connectTo, emptyCluster, startProcessCluster } from '../../support/resources.ts';
 import { type Args, lines, type RespClient } from '../../support/resp-client.ts';
 import { fillRequests } from '../../support/steps/samples.ts';
 import { until } from '../../support/wait.ts';
@@ -166,7 +166,7 @@ test.each(['maxmemory', 'data limit'])(
   async (limit) => {
     const [verdicts, cluster] = await Promise.all([
       verdictsOfRedis(),
-      startCluster(3, ['--proxy', '--memory', '256mb']),
+      startProcessCluster(3, ['--proxy', '--memory', '256mb']),
     ]);
     const [leader, proxy] = await prepare(cluster);
     if (limit === 'maxmemory') await leader.call('CONFIG', 'SET', 'maxmemory', '1');

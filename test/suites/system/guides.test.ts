@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { commandsOf, Reader, ROOT, sourcesOf } from '../../support/examples.ts';
 import { run } from '../../support/processes.ts';
 import { startRedis } from '../../support/redis-process.ts';
-import { folder, startCluster } from '../../support/resources.ts';
+import { folder, startProcessCluster } from '../../support/resources.ts';
 import { send } from '../../support/resp-client.ts';
 import { hasTool } from '../../support/tools.ts';
 
@@ -13,7 +13,10 @@ const REPLACE_REDIS = 'docs/guides/replace-redis.md';
 
 test.runIf(hasTool('redis-server'))('replace-redis.md copies the keys and users of a Redis', async () => {
   const password = 'the-password-of-the-application';
-  const [redis, cluster] = await Promise.all([startRedis(), startCluster(1, ['--password', password])]);
+  const [redis, cluster] = await Promise.all([
+    startRedis(),
+    startProcessCluster(1, ['--password', password]),
+  ]);
   const node = await cluster.leader();
   await send(
     redis,

@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { copyBuildTo, LIBRARY, MAIN } from '../../support/build.ts';
 import { run } from '../../support/processes.ts';
-import { connectTo, folder, startCluster } from '../../support/resources.ts';
+import { connectTo, folder, startProcessCluster } from '../../support/resources.ts';
 
 test('without its installation, a node applies entries, and HTTP routes fail only until it is back', async () => {
   const installed = join(folder(), 'kvorum');
   copyBuildTo(installed);
-  const cluster = await startCluster(1, [], join(installed, 'dist/cli/main.js'));
+  const cluster = await startProcessCluster(1, [], join(installed, 'dist/cli/main.js'));
   const node = await cluster.leader();
   const client = await connectTo(node);
   const statuses = (): Promise<number[]> =>
@@ -38,7 +38,7 @@ async function packagesLoadedBy(...args: readonly string[]): Promise<string[]> {
 }
 
 test('the library, the client and short commands load only the dependencies that they use', async () => {
-  const node = await (await startCluster(1)).leader();
+  const node = await (await startProcessCluster(1)).leader();
   const url = `http://127.0.0.1:${node.httpPort}`;
   for (const entry of [LIBRARY, new URL('../client/index.js', LIBRARY).href])
     expect(await packagesLoadedBy('--eval', `import('${entry}')`)).toEqual([]);

@@ -5,7 +5,7 @@ import { watch } from '../../../src/client/index.ts';
 import { LONG_HEARTBEAT, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { hasPythonModule, PYTHON } from '../../support/tools.ts';
 import { kvorum, run } from '../../support/processes.ts';
-import { startCluster, suiteCluster } from '../../support/resources.ts';
+import { startProcessCluster, suiteCluster } from '../../support/resources.ts';
 
 const EXACT = '{"2":1.0,"1":9007199254740993,"__proto__":"é"}';
 
@@ -86,7 +86,7 @@ test('a watcher is notified of a change inside a document', async () => {
 });
 
 test('a node rejects a small JSON text whose parsed values would not fit in its heap', async () => {
-  const small = await startCluster(1, ['--memory', '256mb']);
+  const small = await startProcessCluster(1, ['--memory', '256mb']);
   const client = await connect(await small.leader());
   await expect(client.sendCommand(['JSON.SET', 'd', '$', `[${'[1],'.repeat(1_500_000)}1]`])).rejects.toThrow(
     'OOM',

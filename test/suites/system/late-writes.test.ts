@@ -9,7 +9,7 @@ import { DELAY_MS, PAUSE_MS } from '../../../src/server/abandonment/interruption
 import { Links } from '../../support/faults/links.ts';
 import { type NodeProcess, scrape } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
-import { connectTo, emptyCluster, folder, startCluster } from '../../support/resources.ts';
+import { connectTo, emptyCluster, folder, startProcessCluster } from '../../support/resources.ts';
 import { call, encode } from '../../support/resp-client.ts';
 import { hasTool } from '../../support/tools.ts';
 import { until } from '../../support/wait.ts';
@@ -83,7 +83,7 @@ async function expectPauseToLoseNothing(
 }
 
 test.each(['follower', 'leader'] as const)('a paused %s runs none of its old input', async (role) => {
-  const cluster = await startCluster(3, ['--proxy']);
+  const cluster = await startProcessCluster(3, ['--proxy']);
   const victim = await cluster[role]();
   await expectPauseToLoseNothing(victim, cluster.nodes.find((node) => node !== victim)!);
   if (role === 'follower') expect((await scrape(victim))['abandoned_writes_total']).toBe(103);
@@ -143,7 +143,7 @@ test.runIf(hasTool('openssl'))(
 test.each(['follower', 'leader'] as const)(
   'a leader that keeps its role through a stall runs its listen backlog before what follows a retry at the %s',
   async (role) => {
-    const cluster = await startCluster(3, ['--proxy', '--heartbeat', '500']);
+    const cluster = await startProcessCluster(3, ['--proxy', '--heartbeat', '500']);
     const leader = await cluster.leader();
     const client = await connectTo(await cluster[role]());
     const setAll = (value: string) => client.call('MSET', ...KEYS.flatMap((key) => [key, value]));
@@ -165,7 +165,7 @@ test.each(['follower', 'leader'] as const)(
 );
 
 test('a proxy forwards the whole of a delayed pipeline whose client has closed its side and still reads', async () => {
-  const cluster = await startCluster(3, ['--proxy', '--heartbeat', '500']);
+  const cluster = await startProcessCluster(3, ['--proxy', '--heartbeat', '500']);
   const [leader, proxy] = [await cluster.leader(), await cluster.follower()];
   const socket = await established(proxy);
   // To the proxy, this looks like a slow request.
@@ -211,7 +211,7 @@ test('the end of a partition delivers neither the RPC in flight nor the writes o
 });
 
 test('a paused single node runs the writes of clients that have closed their connections', async () => {
-  const node = await (await startCluster(1)).leader();
+  const node = await (await startProcessCluster(1)).leader();
   const socket = await established(node);
   await pause(node);
   socket.end(encode(['SET', 'a', '1']));
@@ -221,7 +221,7 @@ test('a paused single node runs the writes of clients that have closed their con
 });
 
 test('a proxy forwards the writes of clients that close without waiting', async () => {
-  const cluster = await startCluster(3, ['--proxy', '--heartbeat', '300']);
+  const cluster = await startProcessCluster(3, ['--proxy', '--heartbeat', '300']);
   const proxy = await cluster.follower();
   (await established(proxy)).end('INCR a\r\n'.repeat(1000));
   open(proxy.port).end('INCR a\r\n');
@@ -232,7 +232,7 @@ test.for([
   ['keeps', 'stays without replies', '', '5000'],
   ['drops', 'waits for CLIENT REPLY ON', 'CLIENT REPLY ON\r\n', '1'],
 ])('a proxy %s the delayed writes of a client that %s and then closes', async ([, , replyOn, expected]) => {
-  const cluster = await startCluster(3, ['--proxy', '--heartbeat', '500']);
+  const cluster = await startProcessCluster(3, ['--proxy', '--heartbeat', '500']);
   const [leader, proxy] = [await cluster.leader(), await cluster.follower()];
   const socket = await established(proxy);
   await call(proxy, 'SET', 'a', '1');

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { type Cluster, jsonOf, urlOf } from '../../support/nodes/cluster.ts';
 import { connectBuilt } from '../../soak/locks/machine.ts';
 import { Program } from '../../support/processes.ts';
-import { startCluster, stopAfterTest } from '../../support/resources.ts';
+import { startProcessCluster, stopAfterTest } from '../../support/resources.ts';
 import { until, waitFor } from '../../support/wait.ts';
 
 const CLIENT = new URL('../../../dist/client/index.js', import.meta.url).href;
@@ -42,7 +42,7 @@ async function command(cluster: Cluster, ...args: string[]): Promise<unknown> {
 }
 
 test('after 30 s without a majority, a live client still has its key, and a watcher saw no event', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const client = await register(cluster, 10_000);
   const version = await command(cluster, 'KVORUM.VERSION', KEY);
   const events = await watchKey(cluster);
@@ -64,7 +64,7 @@ test('after 30 s without a majority, a live client still has its key, and a watc
 
 test("a dead client's key goes within the TTL plus one second", async () => {
   const ttl = 3000;
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const client = await register(cluster, ttl);
   await client.stop();
   // The read is sent after this time, so a slow machine can only give the cluster more time.
@@ -73,7 +73,7 @@ test("a dead client's key goes within the TTL plus one second", async () => {
 });
 
 test("a dead client's key goes although the leader changes every two seconds", async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const client = await register(cluster, 10_000);
   await client.stop();
   let elections = 0;

@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Links } from '../../support/faults/links.ts';
 import type { Cluster, NodeProcess } from '../../support/nodes/cluster.ts';
 import { Workload } from '../../support/nodes/workload.ts';
-import { emptyCluster, startCluster } from '../../support/resources.ts';
+import { emptyCluster, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 
 /** Longer than any election, so another node has long been the leader when the paused node resumes. */
@@ -23,7 +23,7 @@ async function underLoad(
   faults: (cluster: Cluster, load: Workload) => Promise<void>,
   followerReaders = 0,
 ): Promise<void> {
-  const cluster = await startCluster(3, args);
+  const cluster = await startProcessCluster(3, args);
   const load = Workload.start({ addresses: () => cluster.nodes, followerReaders });
   await load.progress(WRITES);
   await faults(cluster, load);

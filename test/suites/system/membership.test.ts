@@ -9,7 +9,7 @@ import type { ClusterView } from '../../../src/server/engine/status-view.ts';
 import { type Cluster, type NodeProcess, request, urlOf } from '../../support/nodes/cluster.ts';
 import { Workload } from '../../support/nodes/workload.ts';
 import { tryKvorum } from '../../support/processes.ts';
-import { emptyCluster, ioredisOf, startCluster } from '../../support/resources.ts';
+import { emptyCluster, ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 
 /** Codes of transient errors. */
@@ -67,7 +67,7 @@ async function health(node: NodeProcess): Promise<{ status?: string; message?: s
 
 describe('under load', () => {
   test('two nodes are added and the first three removed, one at a time, with kill -9 in between', async () => {
-    const cluster = await startCluster(3);
+    const cluster = await startProcessCluster(3);
     const first = [...cluster.nodes];
     const workload = Workload.start({ addresses: () => cluster.nodes, operationsPerSecond: 500 });
     await workload.progress(100);
@@ -113,7 +113,7 @@ describe('under load', () => {
 
 describe('joining', () => {
   test('a dead voter is replaced, and learns of its removal when it restarts', async () => {
-    const cluster = await startCluster(3);
+    const cluster = await startProcessCluster(3);
     const dead = await cluster.follower();
     await cluster.kill(dead);
     const alive = cluster.nodes.filter((node) => node !== dead);
@@ -139,7 +139,7 @@ describe('joining', () => {
   });
 
   test('a joining node resumes after being killed at any stage, and finally starts without --join', async () => {
-    const cluster = await startCluster(1);
+    const cluster = await startProcessCluster(1);
     const [via] = cluster.nodes as [NodeProcess];
     const joiner = await cluster.add('n4', ['--join', urlOf(via)]);
     const moments: readonly (readonly [string, () => boolean | Promise<boolean>])[] = [
@@ -162,7 +162,7 @@ describe('joining', () => {
   });
 
   test('a node can join a member whose address has changed, and can correct its own address', async () => {
-    const cluster = await startCluster(1);
+    const cluster = await startProcessCluster(1);
     const [before] = cluster.nodes as [NodeProcess];
     await cluster.kill(before);
     const { httpPort } = await cluster.add('n0');
@@ -207,7 +207,7 @@ describe('joining', () => {
   });
 
   test('a member whose address has changed is reachable, although the others were started with its old address', async () => {
-    const cluster = await startCluster(3);
+    const cluster = await startProcessCluster(3);
     const before = await cluster.follower();
     const others = cluster.nodes.filter((node) => node !== before);
     await cluster.kill(before);
@@ -224,7 +224,7 @@ describe('joining', () => {
   });
 
   test('a joining node waits while the cluster has no leader, and reports why', async () => {
-    const cluster = await startCluster(2);
+    const cluster = await startProcessCluster(2);
     const [alive, other] = cluster.nodes as [NodeProcess, NodeProcess];
     await cluster.kill(other);
     const joiner = await cluster.add('n4', ['--join', urlOf(alive), '--learner']);
@@ -282,7 +282,7 @@ describe('bootstrapping', () => {
   });
 
   test('rejects a member with a wiped data directory or with the directory of another cluster', async () => {
-    const cluster = await startCluster(3);
+    const cluster = await startProcessCluster(3);
     const [leader, emptied] = [await cluster.leader(), await cluster.follower()];
     await cluster.kill(emptied);
     await rename(emptied.directory, `${emptied.directory}.kept`);
@@ -318,7 +318,7 @@ describe('bootstrapping', () => {
   });
 
   test('the first node of a cluster that has since grown stops serving clients after its directory is wiped, and the others still start with --join pointing at it', async () => {
-    const cluster = await startCluster(1);
+    const cluster = await startProcessCluster(1);
     const [n1] = cluster.nodes as [NodeProcess];
     const n2 = await cluster.join('n2', n1);
     await cluster.join('n3', n1);
@@ -346,7 +346,7 @@ describe('bootstrapping', () => {
   });
 
   test('--peers cannot add members to an existing single-node cluster', async () => {
-    const cluster = await startCluster(1);
+    const cluster = await startProcessCluster(1);
     const [n1] = cluster.nodes as [NodeProcess];
     const n2 = await cluster.add('n2');
     const entry = ['--peers', `n1=${urlOf(n1)},n2=${urlOf(n2)}`];
@@ -370,7 +370,7 @@ describe('bootstrapping', () => {
 
 test('the cluster subcommands add, promote, transfer and remove, and require the cluster secret', async () => {
   const secret = ['--cluster-secret', 'open-sesame'];
-  const cluster = await startCluster(1, secret);
+  const cluster = await startProcessCluster(1, secret);
   const [n1] = cluster.nodes as [NodeProcess];
   const client = ioredisOf(n1);
   await client.set('k', 'v');

@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import { expect, onTestFinished, test } from 'vitest';
 import { type Cluster, memoryOf, type NodeProcess } from '../../support/nodes/cluster.ts';
 import { exchange } from '../../support/tools.ts';
-import { emptyCluster, ioredisOf, startCluster } from '../../support/resources.ts';
+import { emptyCluster, ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { memorySeenByNode } from '../../../src/memory/process-memory.ts';
 
 const VALUE = 'x'.repeat(500_000);
@@ -57,7 +57,7 @@ test('a node whose heap size is set with a flag of Node still turns off pretenur
 });
 
 test('the server process runs with the flags that Node accepts only at startup', async () => {
-  const cluster = await startCluster(1, ['--memory', '256mb']);
+  const cluster = await startProcessCluster(1, ['--memory', '256mb']);
   const [node] = cluster.nodes;
   const { pid } = node!.process!;
   const flags = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
@@ -72,7 +72,7 @@ test('the server process runs with the flags that Node accepts only at startup',
 });
 
 test('a node that is out of memory rejects writes and scripts, serves other commands, and recovers after a flush', async () => {
-  const cluster = await startCluster(1, ['--memory', '128mb', '--fsync', 'never']);
+  const cluster = await startProcessCluster(1, ['--memory', '128mb', '--fsync', 'never']);
   const redis = ioredisOf(cluster.nodes[0]!);
   /** Sends `count` commands, ten at a time. Returns the first words of their replies. */
   const replies = async (count: number, send: (at: number) => Promise<unknown>): Promise<Set<string>> => {
@@ -209,7 +209,7 @@ test('a cache stays full while the size of its values changes and snapshots are 
 });
 
 test("clients that do not read replies or do not finish requests cannot exhaust the node's memory", async () => {
-  const cluster = await startCluster(1, ['--memory', '160mb', '--fsync', 'never']);
+  const cluster = await startProcessCluster(1, ['--memory', '160mb', '--fsync', 'never']);
   const [node] = cluster.nodes;
   const redis = ioredisOf(node!);
   const sockets: Socket[] = [];
@@ -257,7 +257,7 @@ test('values of inline commands take no more memory than others', async () => {
 });
 
 test('a node that is full of small unpacked hashes survives commands that touch all keys, and a restart', async () => {
-  const cluster = await startCluster(1, ['--memory', '160mb', '--fsync', 'never']);
+  const cluster = await startProcessCluster(1, ['--memory', '160mb', '--fsync', 'never']);
   const node = await cluster.leader();
   const size = await withClient(node, async (redis) => {
     let error: Error | null = null;
@@ -284,7 +284,7 @@ test('a node that is full of small unpacked hashes survives commands that touch 
 });
 
 test('used_memory omits buffers that were never written, and MEMORY DOCTOR accepts a small data set', async () => {
-  const cluster = await startCluster(1, ['--memory', '4gb', '--fsync', 'never']);
+  const cluster = await startProcessCluster(1, ['--memory', '4gb', '--fsync', 'never']);
   await withClient(await cluster.leader(), async (redis) => {
     const info = await redis.info('memory');
     const field = (name: string) => Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(info)![1]);
@@ -299,7 +299,7 @@ test('used_memory omits buffers that were never written, and MEMORY DOCTOR accep
 });
 
 test('an idle node returns the memory of deleted keys to the operating system', async () => {
-  const cluster = await startCluster(1, ['--memory', '512mb', '--fsync', 'never']);
+  const cluster = await startProcessCluster(1, ['--memory', '512mb', '--fsync', 'never']);
   await withClient(await cluster.leader(), async (redis) => {
     const resident = async () => Number(/used_memory_rss:(\d+)/.exec(await redis.info('memory'))![1]);
     const empty = await resident();

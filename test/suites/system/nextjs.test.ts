@@ -7,7 +7,7 @@ import { urlOf } from '../../support/nodes/cluster.ts';
 import { copyBuildTo } from '../../support/build.ts';
 import { freePort } from '../../support/ports.ts';
 import { Program, run } from '../../support/processes.ts';
-import { folder, startCluster, stopAfterTest } from '../../support/resources.ts';
+import { folder, startProcessCluster, stopAfterTest } from '../../support/resources.ts';
 
 const PACKAGES = ['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1'];
 const ROUTE = `import { connect } from 'kvorum/client';
@@ -38,7 +38,7 @@ test('Next.js bundles the library and the client without a warning', { timeout: 
   expect(code).toBe(0);
 
   rmSync(installed, { recursive: true });
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const port = await freePort();
   next('start', '--hostname', '127.0.0.1', '--port', `${port}`);
   const site = `http://127.0.0.1:${port}`;

@@ -12,7 +12,7 @@ import {
   emptyCluster,
   ioredisOf,
   RECONNECTING,
-  startCluster,
+  startProcessCluster,
   startInstalled,
 } from '../../support/resources.ts';
 import { type Args, call, lines, ReplyError } from '../../support/resp-client.ts';
@@ -84,7 +84,7 @@ async function startWithLinks() {
 }
 
 test('subscribers on different nodes see the same order of messages published on all nodes, while the leader is killed', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   const followers = cluster.nodes.filter((node) => node !== leader);
   const received: string[][] = [];
@@ -127,7 +127,7 @@ test('subscribers on different nodes see the same order of messages published on
 });
 
 test('a stop delivers the acknowledged messages at a single node', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   await expectStopToDeliver(cluster, await cluster.leader());
 });
 

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import type { Inspection } from '../../../src/wal/inspect.ts';
 import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { type Exit, startKvorum } from '../../support/processes.ts';
-import { ioredisOf, startCluster } from '../../support/resources.ts';
+import { ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { retryTransient, until } from '../../support/wait.ts';
 
 const kvorum = (...args: string[]): Promise<Exit> => startKvorum(args).ended;
@@ -32,7 +32,7 @@ const inLastBatch = (bytes: Buffer): number => bytes.findLastIndex((byte) => byt
 const inTheMiddle = (bytes: Buffer): number => Math.floor(bytes.length / 2);
 
 test('a node that lost the end of its log recovers from the others, and then counts as a voter again', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   const corrupted = await cluster.follower();
   const redis = ioredisOf(leader, { retryStrategy: null });
@@ -67,7 +67,7 @@ test('a node that lost the end of its log recovers from the others, and then cou
 });
 
 test('a leader replaces its corrupt snapshot when a follower needs it, and the follower catches up', async () => {
-  const cluster = await startCluster(3, ['--snapshot-entries', '100']);
+  const cluster = await startProcessCluster(3, ['--snapshot-entries', '100']);
   const leader = await cluster.leader();
   const [away] = await cluster.followers();
   await cluster.kill(away!);
@@ -92,7 +92,7 @@ test('a leader replaces its corrupt snapshot when a follower needs it, and the f
 });
 
 test('a node started from an old copy in which it was the only voter stops serving clients, and the others keep their data', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const [n1] = cluster.nodes as [NodeProcess];
   await cluster.kill(n1, 'SIGTERM');
   const copy = `${n1.directory}.copy`;
@@ -121,7 +121,7 @@ test('a node started from an old copy in which it was the only voter stops servi
 });
 
 test('when two of three nodes are lost permanently, the third is recovered as a new cluster that others can join', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const leader = await cluster.leader();
   const redis = ioredisOf(leader, { retryStrategy: null });
   expect(await redis.set('a', '1')).toBe('OK');

@@ -6,7 +6,7 @@ import { CRASHES_MAX } from '../../../src/wal/crash-marker.ts';
 import { canWriteDirectIn } from '../../../src/wal/direct-io.ts';
 import { LIBRARY } from '../../support/build.ts';
 import { run } from '../../support/processes.ts';
-import { connectTo, folder, startCluster } from '../../support/resources.ts';
+import { connectTo, folder, startProcessCluster } from '../../support/resources.ts';
 import { hasTool } from '../../support/tools.ts';
 
 const SCRIPT = ['EVAL', "return redis.call('INCR', KEYS[1])", '1', 'count'] as const;
@@ -24,7 +24,7 @@ test('without WebAssembly, a store names the cause and does not offer to drop a 
 });
 
 test('without WebAssembly, a node names the cause and does not count a script as a crash', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const node = await cluster.leader();
   await (await connectTo(node)).call(...SCRIPT);
   await cluster.kill(node);
@@ -42,7 +42,7 @@ test('without WebAssembly, a node names the cause and does not count a script as
 test.runIf((await canWriteDirectIn(tmpdir())) && hasTool('prlimit')).each(['--as', '--data'])(
   'under prlimit %s, a node starts no thread for its log',
   async (limit) => {
-    const node = await (await startCluster(1, ['--memory', '512mb'])).leader();
+    const node = await (await startProcessCluster(1, ['--memory', '512mb'])).leader();
     // The limit at which V8 aborts depends on the version of Node.
     await run('prlimit', ['--pid', `${node.process!.pid}`, `${limit}=${2 ** 40}`]);
     const client = await connectTo(node);

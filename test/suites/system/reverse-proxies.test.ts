@@ -13,7 +13,7 @@ import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { hasTool } from '../../support/tools.ts';
 import { freePort } from '../../support/ports.ts';
 import { Program } from '../../support/processes.ts';
-import { folder, startCluster, stopAfterTest, suiteCluster } from '../../support/resources.ts';
+import { folder, startProcessCluster, stopAfterTest, suiteCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { PreviousRelease } from '../../support/release.ts';
 
@@ -136,7 +136,7 @@ describe.runIf(hasTool('nginx'))('nginx with a path prefix', () => {
   test('changes no name for a node of release 0.5', async () => {
     const release = await PreviousRelease.checkOut('0.5.0');
     onTestFinished(() => release.remove());
-    await expectNamesUnchanged((await startCluster(1, [], release.main)).nodes[0]!);
+    await expectNamesUnchanged((await startProcessCluster(1, [], release.main)).nodes[0]!);
   });
 
   test('an address without a route is skipped, or reported if there is no other', async () => {

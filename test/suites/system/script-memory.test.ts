@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { memoryOf } from '../../support/nodes/cluster.ts';
-import { connectTo, startCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster } from '../../support/resources.ts';
 
 /** Holds ARGV[1] MiB. */
 const HOLD = `local make, held = loadstring('return {' .. string.rep('nil,', 2048) .. '}'), {}
@@ -8,7 +8,7 @@ const HOLD = `local make, held = loadstring('return {' .. string.rep('nil,', 204
   return 'done'`;
 
 test('a node releases the memory of a large script, also of one that it has stopped', async () => {
-  const node = await (await startCluster(1, ['--memory', '320mb'])).leader();
+  const node = await (await startProcessCluster(1, ['--memory', '320mb'])).leader();
   const client = await connectTo(node);
   const before = memoryOf(node, 'VmRSS');
   for (const [mib, reply] of [
@@ -28,7 +28,7 @@ test.each([
   `string.format('%q', string.rep('\\0', 2^26))`,
   `redis.error_reply(string.rep('a\\n', 2^25))`,
 ])('a node survives the longest input of a library function: %s', async (script) => {
-  const node = await (await startCluster(1, ['--memory', '640mb'])).leader();
+  const node = await (await startProcessCluster(1, ['--memory', '640mb'])).leader();
   const client = await connectTo(node);
   await client.sendRaw([['EVAL', script, '0']]);
   expect(await client.call('SET', 'a', '1')).toBe('OK');

@@ -9,7 +9,7 @@ import { hasTool } from '../../support/tools.ts';
 import { MAIN } from '../../support/build.ts';
 import { freePort, isFree } from '../../support/ports.ts';
 import { startKvorum, tryKvorum } from '../../support/processes.ts';
-import { emptyCluster, startCluster, stopAfterTest } from '../../support/resources.ts';
+import { emptyCluster, startProcessCluster, stopAfterTest } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 import { TypedTerminal } from './terminal.ts';
 
@@ -62,7 +62,7 @@ test.runIf(hasTool('python3'))('the log is plain text on a terminal', async () =
 
 test('a learner that never connected and a dead voter are removed; doctor and alarms report the remaining problems', async () => {
   const secret = ['--cluster-secret', 's'];
-  const cluster = await startCluster(4, [
+  const cluster = await startProcessCluster(4, [
     ...secret,
     '--remove-learners-after',
     '2s',
@@ -122,7 +122,7 @@ test('doctor checks a machine without a running node, and leaves no files behind
 
 test('doctor reports an enabled user without a password', async () => {
   const password = ['--password', 'a-long-enough-password'];
-  const [node] = (await startCluster(1, password)).nodes;
+  const [node] = (await startProcessCluster(1, password)).nodes;
   const target = ['--url', urlOf(node!), ...password];
   const findingAfter = async (rules: string) => {
     await tryKvorum('repl', ...target, 'ACL', 'SETUSER', 'ann', ...rules.split(' '));

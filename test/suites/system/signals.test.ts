@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { MAIN } from '../../support/build.ts';
-import { emptyCluster, startCluster } from '../../support/resources.ts';
+import { emptyCluster, startProcessCluster } from '../../support/resources.ts';
 import { encode } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 import { type Cluster, flagsOf, type NodeProcess } from '../../support/nodes/cluster.ts';
@@ -22,7 +22,7 @@ async function stopping(cluster: Cluster): Promise<{ leader: NodeProcess; child:
 }
 
 test('signals in quick succession, as sent by a terminal and forwarded by npm, count as one', async () => {
-  const cluster = await startCluster(3);
+  const cluster = await startProcessCluster(3);
   const { leader, child } = await stopping(cluster);
   child.kill('SIGTERM');
   child.kill('SIGINT');
@@ -32,7 +32,7 @@ test('signals in quick succession, as sent by a terminal and forwarded by npm, c
 });
 
 test('a second signal ends a node that is still waiting for a slow client', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const { port } = await cluster.leader();
   await exchange(port, encode(['SETRANGE', 'key', '20000000', 'x']), 5);
   const slow = connect(port, '127.0.0.1').pause();
@@ -47,7 +47,7 @@ test('a second signal ends a node that is still waiting for a slow client', asyn
 });
 
 test('a node keeps running after SIGHUP', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const node = await cluster.leader();
   node.process?.kill('SIGHUP');
   await until('the signal to be logged', () => cluster.logOf(node).includes('SIGHUP is ignored'));

@@ -1,7 +1,7 @@
 /** Clusters in several zones: a preferred leader, a read replica, and a standby site. */
 import { expect, test } from 'vitest';
 import { kvorum, tryKvorum } from '../../support/processes.ts';
-import { emptyCluster, startCluster } from '../../support/resources.ts';
+import { emptyCluster, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 import { type Cluster, isReady, type NodeProcess, scrape, urlOf } from '../../support/nodes/cluster.ts';
@@ -28,7 +28,7 @@ test('leadership returns to the preferred node after a crash', async () => {
 }, 240_000);
 
 test('a learner replaces the voter of another site without losing a write', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const [voter] = cluster.nodes as [NodeProcess];
   const standby = await cluster.join('r1', voter, ['--learner']);
   expect(await call(voter, 'SET', 'a', '1')).toBe('OK');
@@ -44,7 +44,7 @@ test('a learner replaces the voter of another site without losing a write', asyn
 });
 
 test('a learner serves reads, and becomes a cluster when the voters are lost', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const [voter] = cluster.nodes as [NodeProcess];
   const flags = ['--learner', '--follower-reads', '--proxy', '--leader-priority', '9'];
   const replica = await cluster.join('r1', voter, flags);

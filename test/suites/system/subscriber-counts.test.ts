@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { jsonOf, type NodeProcess, request } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
-import { connectTo, ioredisOf, startCluster } from '../../support/resources.ts';
+import { connectTo, ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { call, lines, send } from '../../support/resp-client.ts';
 
 const HIDDEN = ['--cluster-enabled', 'no'];
@@ -76,7 +76,7 @@ function awaitCount(nodes: readonly NodeProcess[], count: number): Promise<void>
 }
 
 test('a subscription counts at every node between its confirmations, without a log entry', async () => {
-  const cluster = await startCluster(3, HIDDEN);
+  const cluster = await startProcessCluster(3, HIDDEN);
   await cluster.connected();
   await expectCountsToFollow(cluster.nodes);
 
@@ -93,7 +93,7 @@ test('a subscription counts at every node between its confirmations, without a l
 });
 
 test('counts survive a failover, reach a restarted node, and leave out dead and frozen nodes', async () => {
-  const cluster = await startCluster(3, HIDDEN);
+  const cluster = await startProcessCluster(3, HIDDEN);
   await cluster.connected();
   const [leader, followers] = [await cluster.leader(), await cluster.followers()];
   for (const node of followers) await subscribeAt(node);

@@ -6,7 +6,7 @@ import type { Redis } from 'ioredis';
 import { BasicClientSideCache, createClient } from 'redis';
 import { expect, onTestFinished, test } from 'vitest';
 import { LONG_HEARTBEAT } from '../../support/nodes/cluster.ts';
-import { ioredisOf, startCluster } from '../../support/resources.ts';
+import { ioredisOf, startProcessCluster } from '../../support/resources.ts';
 
 async function cachingClient(port: number) {
   const cache = new BasicClientSideCache({ ttl: 0, maxEntries: 0, evictPolicy: 'LRU', recordStats: true });
@@ -25,7 +25,7 @@ test.each([
   { name: 'redirects', args: ['--follower-reads'] },
   { name: 'proxy', args: ['--proxy'] },
 ])('node-redis caches a value from any node until it changes: $name', async ({ args }) => {
-  const cluster = await startCluster(3, [...LONG_HEARTBEAT, ...args]);
+  const cluster = await startProcessCluster(3, [...LONG_HEARTBEAT, ...args]);
   const leader = await cluster.leader();
   const writer = createClient({ socket: { host: '127.0.0.1', port: leader.port } });
   await writer.connect();
@@ -50,7 +50,7 @@ test.each([
 });
 
 test('ioredis with RESP2 receives invalidations on a second connection', async () => {
-  const cluster = await startCluster(1);
+  const cluster = await startProcessCluster(1);
   const connect = (): Redis => ioredisOf(cluster.nodes[0]!, { protocol: 2 });
   const [reader, listener, writer] = [connect(), connect(), connect()];
   const received: unknown[] = [];

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { connectTo, startCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster } from '../../support/resources.ts';
 import { ReplyError, type WireReply } from '../../support/resp-client.ts';
 import { LONG_HEARTBEAT, type NodeProcess } from '../../support/nodes/cluster.ts';
 
@@ -59,7 +59,7 @@ function filesWith(directory: string, texts: readonly string[]): string[] {
 }
 
 test('users created on one node apply on all, survive a killed leader and a restart, and no plaintext password is stored', async () => {
-  const cluster = await startCluster(3, [
+  const cluster = await startProcessCluster(3, [
     ...LONG_HEARTBEAT,
     '--proxy',
     '--password',
@@ -132,7 +132,7 @@ test('users created on one node apply on all, survive a killed leader and a rest
 });
 
 test("revoking a user's permissions applies on all nodes, and deleting the user closes its connections on all nodes", async () => {
-  const cluster = await startCluster(3, [...LONG_HEARTBEAT, '--proxy']);
+  const cluster = await startProcessCluster(3, [...LONG_HEARTBEAT, '--proxy']);
   const admin = await clientOf(await cluster.follower());
   expect(await admin('ACL SETUSER ann on nopass ~* &* +@all')).toBe('OK');
   const clients = await Promise.all(cluster.nodes.map(clientOf));

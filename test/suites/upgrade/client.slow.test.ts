@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import * as current from '../../../src/client/index.ts';
 import { LONG_HEARTBEAT, urlOf } from '../../support/nodes/cluster.ts';
 import { MAIN } from '../../support/build.ts';
-import { startCluster } from '../../support/resources.ts';
+import { startProcessCluster } from '../../support/resources.ts';
 import { PreviousRelease } from '../../support/release.ts';
 import { finalize, restart } from '../../soak/upgrade/run.ts';
 
@@ -11,7 +11,7 @@ test('connect() of 0.6.0 and of this release write through old, mixed and finali
   const before = await PreviousRelease.checkOut('0.6.0');
   onTestFinished(() => before.remove());
   const previous = await before.load<typeof current>('client/index.ts');
-  const cluster = await startCluster(3, LONG_HEARTBEAT, before.main);
+  const cluster = await startProcessCluster(3, LONG_HEARTBEAT, before.main);
   const nodes = [...(await cluster.followers()), await cluster.leader()];
   let count = 0;
   const writeAtEachNode = async (): Promise<void> => {

@@ -15,7 +15,7 @@ import * as config from '../../../src/server/config/read.ts';
 import { jsonOf, type NodeProcess, request, urlOf } from '../../support/nodes/cluster.ts';
 import { MAIN } from '../../support/build.ts';
 import { kvorum, run } from '../../support/processes.ts';
-import { startCluster } from '../../support/resources.ts';
+import { startProcessCluster } from '../../support/resources.ts';
 import { testReleases } from './each-release.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
@@ -145,7 +145,7 @@ async function namesAt(node: NodeProcess): Promise<string[]> {
 }
 
 testReleases("a node's directory, export, routes and metrics remain usable", async (before) => {
-  const cluster = await startCluster(1, [], before.main);
+  const cluster = await startProcessCluster(1, [], before.main);
   const node = await cluster.leader();
   const url = urlOf(node);
   const ask = async (method: string, path: string, body?: object) => {

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { FORMAT_OF } from '../../../src/store/entry-format.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
-import { startCluster } from '../../support/resources.ts';
+import { startProcessCluster } from '../../support/resources.ts';
 import { PreviousRelease, RELEASES } from '../../support/release.ts';
 
 const TIMEOUT_MS = 300_000;
@@ -34,7 +34,9 @@ export function testShardedReleases(
 ): void {
   const withShards = SELECTED.filter(({ format }) => format >= FORMAT_OF.shards);
   const run = async (before: PreviousRelease): Promise<void> => {
-    const clusters = await Promise.all(sizes.map((size) => startCluster(size, ['--proxy'], before.main)));
+    const clusters = await Promise.all(
+      sizes.map((size) => startProcessCluster(size, ['--proxy'], before.main)),
+    );
     const sharded = new Sharded(...clusters);
     await sharded.addAll();
     await body(sharded, before);

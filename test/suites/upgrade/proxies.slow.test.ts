@@ -5,7 +5,7 @@ import { FORMAT_OF } from '../../../src/store/entry-format.ts';
 import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { MAIN } from '../../support/build.ts';
 import { kvorum } from '../../support/processes.ts';
-import { startCluster } from '../../support/resources.ts';
+import { startProcessCluster } from '../../support/resources.ts';
 import { call, lines, send } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';
 import { testReleases, testShardedReleases } from './each-release.ts';
@@ -45,7 +45,7 @@ class Bank {
 
 for (const leader of ['first', 'last'] as const)
   testReleases(`pipelines run once and in order when the leader is upgraded ${leader}`, async (before) => {
-    const cluster = await startCluster(3, ['--proxy'], before.main);
+    const cluster = await startProcessCluster(3, ['--proxy'], before.main);
     const load = new Pipelines(cluster.nodes);
     onTestFinished(() => load.stop());
     await load.progress();

@@ -3,13 +3,13 @@ import { expect } from 'vitest';
 import { LONG_HEARTBEAT } from '../../support/nodes/cluster.ts';
 import { addSentinel, sentinelOf } from '../../support/nodes/sentinels.ts';
 import { MAIN } from '../../support/build.ts';
-import { ioredisOf, startCluster } from '../../support/resources.ts';
+import { ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { testReleases } from './each-release.ts';
 import { restart } from '../../soak/upgrade/run.ts';
 
 testReleases('Sentinel names no leader that would later redirect its clients', async (before) => {
-  const cluster = await startCluster(3, LONG_HEARTBEAT, before.main);
+  const cluster = await startProcessCluster(3, LONG_HEARTBEAT, before.main);
   const [old, followers] = [await cluster.leader(), await cluster.followers()];
   const expectNamed = async ({ port }: typeof old): Promise<void> => {
     for (const node of followers)

@@ -3,14 +3,14 @@ import { expect } from 'vitest';
 import { MAIN } from '../../support/build.ts';
 import { Program } from '../../support/processes.ts';
 import { startRedis } from '../../support/redis-process.ts';
-import { startCluster, stopAfterTest } from '../../support/resources.ts';
+import { startProcessCluster, stopAfterTest } from '../../support/resources.ts';
 import { call, lines, send } from '../../support/resp-client.ts';
 import { fullCopies, holds, says, Transfer } from '../../support/transfers/commands.ts';
 import { testReleases } from './each-release.ts';
 
 testReleases('a live transfer is resumed or abandoned', async ({ main }) => {
   const redis = await startRedis({ config: ['notify-keyspace-events EA'] });
-  const cluster = await startCluster(1, [], main);
+  const cluster = await startProcessCluster(1, [], main);
   const node = await cluster.leader();
   const transfer = new Transfer(redis.url, node);
   const startOld = (verb: string, ...flags: string[]): Program =>

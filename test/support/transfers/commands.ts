@@ -3,7 +3,7 @@ import { expect } from 'vitest';
 import type { NodeProcess } from '../nodes/cluster.ts';
 import { kvorum, type Program, startKvorum, tryKvorum } from '../processes.ts';
 import { type RedisProcess, startRedis } from '../redis-process.ts';
-import { startCluster, stopAfterTest } from '../resources.ts';
+import { startProcessCluster, stopAfterTest } from '../resources.ts';
 import { type Address, call } from '../resp-client.ts';
 import { until } from '../wait.ts';
 
@@ -54,7 +54,7 @@ export function holds(server: Address, key: string, value: string | null): Promi
 }
 
 export async function pair(config: readonly string[] = []): Promise<[RedisProcess, NodeProcess, Transfer]> {
-  const [redis, node] = [await startRedis({ config }), await (await startCluster(1)).leader()];
+  const [redis, node] = [await startRedis({ config }), await (await startProcessCluster(1)).leader()];
   return [redis, node, new Transfer(redis.url, node)];
 }
 

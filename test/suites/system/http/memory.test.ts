@@ -1,7 +1,7 @@
 /** Data that needs far more memory as JSON than its size in bytes, on a node with little memory. */
 import { beforeAll, beforeEach, expect, test } from 'vitest';
 import type { NodeProcess } from '../../../support/nodes/cluster.ts';
-import { startCluster, suiteCluster } from '../../../support/resources.ts';
+import { startProcessCluster, suiteCluster } from '../../../support/resources.ts';
 import { open, send } from '../../../support/http-client.ts';
 
 const cluster = suiteCluster(1, ['--memory', '256mb']);
@@ -58,7 +58,7 @@ test('concurrent large reads are queued, and large replies to writes do not exha
 });
 
 test('bodies with many values do not fill the heap while they wait for a leader', async () => {
-  const pair = await startCluster(2, ['--memory', '256mb']);
+  const pair = await startProcessCluster(2, ['--memory', '256mb']);
   const left = await pair.follower();
   await send(left, 'GET /v1/kv');
   await pair.kill(await pair.leader());

@@ -7,7 +7,7 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { type Change, watch } from '../../../../src/client/index.ts';
 import { Notes } from '../../../../src/server/health/notes.ts';
 import { LONG_HEARTBEAT, type NodeProcess, urlOf } from '../../../support/nodes/cluster.ts';
-import { startCluster, suiteCluster } from '../../../support/resources.ts';
+import { startProcessCluster, suiteCluster } from '../../../support/resources.ts';
 import { waitFor } from '../../../support/wait.ts';
 import { open, send } from '../../../support/http-client.ts';
 
@@ -70,7 +70,7 @@ test('every node reports reasons, previous values and creation versions, also af
 });
 
 test('a watcher can resume far behind on a node that has never had one', async () => {
-  const fresh = await startCluster(3, [...LONG_HEARTBEAT, '--memory', '1gb']);
+  const fresh = await startProcessCluster(3, [...LONG_HEARTBEAT, '--memory', '1gb']);
   const [leader, follower] = [await fresh.leader(), await fresh.follower()];
   const [, ready] = await take(await watch('far', { urls: [urlOf(leader)], state: true }), 2);
   await waitFor('the follower learns of the watcher', async () =>
@@ -84,7 +84,7 @@ test('a watcher can resume far behind on a node that has never had one', async (
 });
 
 test('a watcher can resume far behind after an upgrade from a release that did not note it', async () => {
-  const fresh = await startCluster(1, ['--memory', '1gb']);
+  const fresh = await startProcessCluster(1, ['--memory', '1gb']);
   const only = await fresh.leader();
   const [, ready] = await take(await watch('far', { urls: [urlOf(only)], state: true }), 2);
   const script = "redis.call('SET', 'far', 'first') for i = 1, 20000 do redis.call('SET', i, i) end";

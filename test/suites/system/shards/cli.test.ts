@@ -5,7 +5,7 @@
 import { tmpdir } from 'node:os';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type Exit, type Program, startKvorum } from '../../../support/processes.ts';
-import { startCluster } from '../../../support/resources.ts';
+import { startProcessCluster } from '../../../support/resources.ts';
 import { call, lines, RespClient, send } from '../../../support/resp-client.ts';
 import { until } from '../../../support/wait.ts';
 import { Cluster, type NodeProcess, urlOf } from '../../../support/nodes/cluster.ts';
@@ -56,7 +56,7 @@ test('shard check reports cross-slot requests, clients that do not use the slot 
 });
 
 test('at a proxy, shard check lists exactly the requests that are later rejected', async () => {
-  const cluster = await startCluster(1, ['--proxy', '--cluster-secret', SECRET]);
+  const cluster = await startProcessCluster(1, ['--proxy', '--cluster-secret', SECRET]);
   const node = await cluster.leader();
   const supported = [
     ...lines(
@@ -114,7 +114,7 @@ test.each([
   [['--cluster-secret', `${SECRET}-2`], /runs with another cluster secret than this node/],
   [[], /--cluster-secret is none on n1 of s3/],
 ])('shard add rejects a cluster with the flags %j', async (args, message) => {
-  const other = await startCluster(1, args);
+  const other = await startProcessCluster(1, args);
   expect(await kvorum(`shard add s3 ${urlOf(other.nodes[0]!)}`)).toMatchObject({
     code: 1,
     err: text(message),

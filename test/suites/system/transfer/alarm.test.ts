@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { urlOf } from '../../../support/nodes/cluster.ts';
 import { tryKvorum } from '../../../support/processes.ts';
-import { startCluster } from '../../../support/resources.ts';
+import { startProcessCluster } from '../../../support/resources.ts';
 import { call } from '../../../support/resp-client.ts';
 
 test('status shows a transfer, and its check fails only if the transfer has a problem', async () => {
-  const node = await (await startCluster(1)).leader();
+  const node = await (await startProcessCluster(1)).leader();
   const check = () => tryKvorum('status', '--check', '--url', urlOf(node));
   await call(node, 'KVORUM.TRANSFER', 'START', 'IMPORT', 'old:6379', '', 'copier');
   await call(node, 'KVORUM.TRANSFER', 'BATCH', 'copier', '1', '0');

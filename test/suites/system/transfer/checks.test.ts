@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { serverVersion } from '../../../differential/redis-server.ts';
 import { tryKvorum } from '../../../support/processes.ts';
 import { startRedis } from '../../../support/redis-process.ts';
-import { emptyCluster, folder, startCluster } from '../../../support/resources.ts';
+import { emptyCluster, folder, startProcessCluster } from '../../../support/resources.ts';
 import { call, lines, send } from '../../../support/resp-client.ts';
 import { present } from '../../../support/tools.ts';
 import { Transfer } from '../../../support/transfers/commands.ts';
@@ -75,7 +75,10 @@ describe.runIf(present('redis-server', serverVersion('redis-server') !== ''))('a
   });
 
   test('warns of values above max-request-bytes, but not of large collections', async () => {
-    const [redis, cluster] = [await startRedis(), await startCluster(1, ['--max-request-bytes', '1mb'])];
+    const [redis, cluster] = [
+      await startRedis(),
+      await startProcessCluster(1, ['--max-request-bytes', '1mb']),
+    ];
     const transfer = new Transfer(redis.url, await cluster.leader());
     const text = 'x'.repeat(1_000_000);
     await send(redis, ['SET', 'fits', text], ['RPUSH', 'list', text, text, text]);

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { ClusterLink } from '../../../../src/transfer/cluster/cluster-link.ts';
 import { SessionWriter } from '../../../../src/transfer/cluster/session-writer.ts';
 import { freePort } from '../../../support/ports.ts';
-import { connectTo, startCluster, suiteCluster } from '../../../support/resources.ts';
+import { connectTo, startProcessCluster, suiteCluster } from '../../../support/resources.ts';
 import { call } from '../../../support/resp-client.ts';
 
 const cluster = suiteCluster(3);
@@ -54,7 +54,7 @@ test('a write leaves a frozen leader without waiting for a timeout, and runs onc
 });
 
 test('the link waits for a node that is at its client limit', async () => {
-  const node = await (await startCluster(1, ['--max-clients', '1', '--password', 'secret'])).leader();
+  const node = await (await startProcessCluster(1, ['--max-clients', '1', '--password', 'secret'])).leader();
   const other = await connectTo(node);
   await other.call('AUTH', 'secret');
   const linking = ClusterLink.to(

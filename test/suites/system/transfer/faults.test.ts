@@ -10,7 +10,7 @@ import type { Cluster } from '../../../support/nodes/cluster.ts';
 import { present } from '../../../support/tools.ts';
 import { Random } from '../../../sim/random.ts';
 import { hasExited } from '../../../support/processes.ts';
-import { startCluster } from '../../../support/resources.ts';
+import { startProcessCluster } from '../../../support/resources.ts';
 import { type Address, call } from '../../../support/resp-client.ts';
 import { SEED } from '../../../support/seed.ts';
 import { until } from '../../../support/wait.ts';
@@ -111,7 +111,7 @@ test.runIf(present('redis-server', serverVersion('redis-server') !== '')).each(R
     const isImport = verb === 'import';
     const [redis, cluster] = await Promise.all([
       service === 'Sentinel' ? startSentinelService() : startRedisCluster(),
-      startCluster(1),
+      startProcessCluster(1),
     ]);
     const node = await cluster.leader();
     const acknowledged: string[] = [];

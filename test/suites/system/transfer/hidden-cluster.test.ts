@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { serverVersion } from '../../../differential/redis-server.ts';
 import { LONG_HEARTBEAT } from '../../../support/nodes/cluster.ts';
 import { startRedis } from '../../../support/redis-process.ts';
-import { startCluster } from '../../../support/resources.ts';
+import { startProcessCluster } from '../../../support/resources.ts';
 import { call, lines, send } from '../../../support/resp-client.ts';
 import { present } from '../../../support/tools.ts';
 import { fill, fullCopies, Transfer } from '../../../support/transfers/commands.ts';
@@ -13,7 +13,7 @@ const hasRedis = present('redis-server', serverVersion('redis-server') !== '');
 test.runIf(hasRedis)('moves in and back through a follower, and undoes both cutovers', async () => {
   const [redis, cluster] = await Promise.all([
     startRedis(),
-    startCluster(3, [...LONG_HEARTBEAT, '--cluster-enabled', 'no']),
+    startProcessCluster(3, [...LONG_HEARTBEAT, '--cluster-enabled', 'no']),
   ]);
   const leader = await cluster.leader();
   const follower = cluster.nodes.find((node) => node !== leader)!;

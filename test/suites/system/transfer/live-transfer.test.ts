@@ -14,7 +14,7 @@ import { present } from '../../../support/tools.ts';
 import { freePort } from '../../../support/ports.ts';
 import { kvorum, run, tryKvorum } from '../../../support/processes.ts';
 import { type RedisProcess, startRedis } from '../../../support/redis-process.ts';
-import { connectTo, folder, startCluster } from '../../../support/resources.ts';
+import { connectTo, folder, startProcessCluster } from '../../../support/resources.ts';
 import { type Address, type Args, call, lines, send } from '../../../support/resp-client.ts';
 import { SEED } from '../../../support/seed.ts';
 import { until } from '../../../support/wait.ts';
@@ -74,7 +74,7 @@ describe.each(PROGRAMS)('%s', (program) => {
     'is followed with one full copy through failures of the leader, the copier and the link',
     async () => {
       const redis = await startRedis({ program, config: [`databases ${DATABASES}`, 'hz 500'] });
-      const cluster = await startCluster(3, options);
+      const cluster = await startProcessCluster(3, options);
       const [follower] = await cluster.followers();
       const transfer = new Transfer(redis.url, follower!);
       const write = await loadOf(redis, SEED);
@@ -120,7 +120,7 @@ describe.runIf(hasRedis)('an import', () => {
   });
 
   test('rejects writes through a proxy, HTTP and connect(), also at a leader that has restarted', async () => {
-    const [redis, cluster] = [await startRedis(), await startCluster(3, ['--proxy'])];
+    const [redis, cluster] = [await startRedis(), await startProcessCluster(3, ['--proxy'])];
     await call(redis, 'SET', 'key', 'copied');
     await (await new Transfer(redis.url, await cluster.leader()).follow('import')).stop();
     for (const node of cluster.running) await call(node, 'SAVE');
@@ -375,7 +375,7 @@ describe.runIf(hasRedis)('an import', () => {
         ...Array.from({ length: 300 }, (_, at) => ['SET', `key:${at}`, '1']),
       );
     }
-    const node = await (await startCluster(1)).leader();
+    const node = await (await startProcessCluster(1)).leader();
     const transfer = new Transfer(first.url, node);
     const copier = await transfer.follow('import');
     expect(await transfer.run('compare')).toBe('300 keys are equal\n');

@@ -5,7 +5,7 @@ import { serverVersion } from '../../../differential/redis-server.ts';
 import { present } from '../../../support/tools.ts';
 import { type Exit, startKvorum } from '../../../support/processes.ts';
 import { startRedis } from '../../../support/redis-process.ts';
-import { folder, startCluster } from '../../../support/resources.ts';
+import { folder, startProcessCluster } from '../../../support/resources.ts';
 import { type Address, call } from '../../../support/resp-client.ts';
 
 const BOTH = { REDISCLI_AUTH: 'of-redis', KVORUM_PASSWORD: 'of-kvorum' };
@@ -28,7 +28,7 @@ describe.each((process.env['REDIS_SERVERS'] ?? 'redis-server').split(delimiter))
 });
 
 test('a node does not get the password of Redis', async () => {
-  const node = await (await startCluster(1, ['--password', 'of-kvorum'])).leader();
+  const node = await (await startProcessCluster(1, ['--password', 'of-kvorum'])).leader();
   expect(await exportFrom(node, BOTH)).toMatchObject({ code: 0 });
   const swapped = { REDISCLI_AUTH: 'of-kvorum', KVORUM_PASSWORD: 'x' };
   expect((await exportFrom(node, swapped)).err).toContain('came from KVORUM_PASSWORD');

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { serverVersion } from '../../../differential/redis-server.ts';
 import { present } from '../../../support/tools.ts';
 import { startRedis } from '../../../support/redis-process.ts';
-import { connectTo, startCluster } from '../../../support/resources.ts';
+import { connectTo, startProcessCluster } from '../../../support/resources.ts';
 import { type Address, call, lines, send } from '../../../support/resp-client.ts';
 import { until } from '../../../support/wait.ts';
 import {
@@ -29,7 +29,7 @@ const hasRedis = present('redis-server', serverVersion('redis-server') !== '');
 const REDIS_6 = process.env['REDIS_6'];
 const EVENTS = 'notify-keyspace-events EA';
 
-const startNode = async () => (await startCluster(1)).leader();
+const startNode = async () => (await startProcessCluster(1)).leader();
 const without = (...names: string[]) => names.map((name) => `rename-command ${name} ""`);
 const library = (name: string) =>
   `#!lua name=${name}\nredis.register_function('${name}', function() return 1 end)`;
@@ -244,7 +244,7 @@ describe.runIf(hasRedis)('the cutover', () => {
   });
 
   test('is undone with --force if the cluster is lost', async () => {
-    const [redis, cluster] = [await startRedis(), await startCluster(1)];
+    const [redis, cluster] = [await startRedis(), await startProcessCluster(1)];
     const transfer = new Transfer(redis.url, await cluster.leader());
     await transfer.follow('import');
     await transfer.run('import', '--cutover');
@@ -266,7 +266,10 @@ describe.runIf(hasRedis)('the cutover', () => {
   });
 
   test('accepts differences only in the keys that were left out, in either direction', async () => {
-    const [redis, cluster] = [await startRedis(), await startCluster(1, ['--max-request-bytes', '1mb'])];
+    const [redis, cluster] = [
+      await startRedis(),
+      await startProcessCluster(1, ['--max-request-bytes', '1mb']),
+    ];
     const node = await cluster.leader();
     const transfer = new Transfer(redis.url, node);
     for (const key of ['first', 'second']) {
@@ -416,7 +419,7 @@ test.runIf(hasRedis)('--check tries the login and the kind of client at the clus
     await startRedis({ config: ['requirepass old', 'user shop on >old', 'min-replicas-to-write 1'] }),
     await startSentinelService(),
   ];
-  const node = await (await startCluster(2)).leader();
+  const node = await (await startProcessCluster(2)).leader();
   await call(node, 'ACL', 'SETUSER', 'shop', 'on', '>new');
   const output = await new Transfer(redis.url.replace('//', '//:old@'), node).run('import', '--check');
   for (const expected of [

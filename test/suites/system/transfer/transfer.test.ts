@@ -14,7 +14,7 @@ import {
 import { LONG_HEARTBEAT, type NodeProcess } from '../../../support/nodes/cluster.ts';
 import { present } from '../../../support/tools.ts';
 import { kvorum, run } from '../../../support/processes.ts';
-import { connectTo, folder, startCluster } from '../../../support/resources.ts';
+import { connectTo, folder, startProcessCluster } from '../../../support/resources.ts';
 import { lines, type RespClient } from '../../../support/resp-client.ts';
 import { until } from '../../../support/wait.ts';
 
@@ -68,7 +68,7 @@ test.runIf(present('redis-server', redisServerFound()))(
     const wanted = await dumpKeys(original);
     const keys = wanted.map(({ key }) => key);
 
-    const cluster = await startCluster(3, LONG_HEARTBEAT);
+    const cluster = await startProcessCluster(3, LONG_HEARTBEAT);
     // The import finds the leader through any node.
     const file = join(dirname(redis.path), 'dump.rdb');
     expect(await kvorum('import', file, '--to', at(await cluster.follower()))).toBe(
@@ -97,7 +97,10 @@ test.runIf(present('redis-server', redisServerFound()))(
 
 test("a cluster that imports another cluster's export holds identical data", async () => {
   const directory = folder();
-  const [first, second] = [await startCluster(3, LONG_HEARTBEAT), await startCluster(3, LONG_HEARTBEAT)];
+  const [first, second] = [
+    await startProcessCluster(3, LONG_HEARTBEAT),
+    await startProcessCluster(3, LONG_HEARTBEAT),
+  ];
   await kvorum('import', SNAPSHOT, '--to', at(await first.leader()));
   const file = join(directory, 'a.resp');
   await kvorum('export', file, '--from', at(await first.leader()));
@@ -113,7 +116,7 @@ test("a cluster that imports another cluster's export holds identical data", asy
 
 test('an import runs every command exactly once, even if the leader is killed', async () => {
   const directory = folder();
-  const cluster = await startCluster(3, ['--password', 'secret']);
+  const cluster = await startProcessCluster(3, ['--password', 'secret']);
   const count = 30_000;
   const file = join(directory, 'increments.txt');
   writeFileSync(file, 'INCR n\n'.repeat(count));

@@ -17,7 +17,7 @@ import { present } from '../../../support/tools.ts';
 import { freePort } from '../../../support/ports.ts';
 import { kvorum, startKvorum } from '../../../support/processes.ts';
 import { startRedis } from '../../../support/redis-process.ts';
-import { connectTo, folder, startCluster, stopAfterTest } from '../../../support/resources.ts';
+import { connectTo, folder, startProcessCluster, stopAfterTest } from '../../../support/resources.ts';
 import { type Address, call, lines, send } from '../../../support/resp-client.ts';
 import { until } from '../../../support/wait.ts';
 
@@ -46,7 +46,7 @@ async function clusterData({ port }: Address): Promise<DataSet> {
 }
 
 async function startNode(...args: string[]): Promise<Address> {
-  return (await startCluster(1, args)).leader();
+  return (await startProcessCluster(1, args)).leader();
 }
 
 async function follow(verb: string, args: readonly string[]): Promise<void> {
@@ -246,7 +246,7 @@ describe.runIf(hasRedis)('an export', () => {
   test('reads a key that a node cannot dump through a follower, and pauses all nodes from there', async () => {
     const [redis, cluster] = [
       await startRedis(),
-      await startCluster(3, ['--cluster-enabled', 'no', '--memory', '128mb']),
+      await startProcessCluster(3, ['--cluster-enabled', 'no', '--memory', '128mb']),
     ];
     const [leader, [first, second]] = [await cluster.leader(), await cluster.followers()];
     await write(
