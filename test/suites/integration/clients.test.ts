@@ -1,18 +1,19 @@
 import { createClient, createCluster } from 'redis';
-import { beforeAll, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
+import type { TestNode } from '../../../src/test-server/index.ts';
 import { run } from '../../support/processes.ts';
-import { ioredisClusterOf, ioredisOf, suiteCluster } from '../../support/resources.ts';
+import { ioredisClusterOf, ioredisOf } from '../../support/resources.ts';
 import { encode } from '../../support/resp-client.ts';
-import type { NodeProcess } from '../../support/nodes/cluster.ts';
+import { followerOf, sharedCluster } from '../../support/test-server.ts';
 import { exchange, hasTool } from '../../support/tools.ts';
 
-const cluster = suiteCluster(3);
-let leader: NodeProcess;
-let follower: NodeProcess;
+const cluster = sharedCluster({ args: ['--cluster-enabled', 'yes'] });
+let leader: TestNode;
+let follower: TestNode;
 
-beforeAll(async () => {
-  leader = await cluster.leader();
-  follower = await cluster.follower();
+beforeEach(async () => {
+  leader = await cluster().leader();
+  follower = await followerOf(cluster());
 });
 
 describe('ioredis', () => {
@@ -31,7 +32,7 @@ describe('ioredis', () => {
   });
 
   test('a cluster client can start from any one node', async () => {
-    for (const node of cluster.nodes) {
+    for (const node of cluster().nodes) {
       const client = ioredisClusterOf([node]);
       await client.set(`from ${node.id}`, node.id);
       expect(await client.get(`from ${node.id}`)).toBe(node.id);
@@ -50,7 +51,7 @@ describe('ioredis', () => {
 
 describe('node-redis', () => {
   test('runs commands on a single connection to the leader', async () => {
-    const client = await createClient({ url: `redis://127.0.0.1:${leader.port}` }).connect();
+    const client = await createClient({ url: leader.url }).connect();
     expect(await client.set('node-redis', 'v', { condition: 'NX' })).toBe('OK');
     expect(await client.get('node-redis')).toBe('v');
     expect(await client.mGet(['node-redis', 'nothing'])).toEqual(['v', null]);
@@ -59,7 +60,7 @@ describe('node-redis', () => {
 
   test('a cluster client can start from a follower', async () => {
     const client = await createCluster({
-      rootNodes: [{ url: `redis://127.0.0.1:${follower.port}` }],
+      rootNodes: [{ url: follower.url }],
     }).connect();
     await client.set('k', 'v');
     expect(await client.get('k')).toBe('v');

@@ -5,30 +5,32 @@
 import type { Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import type { TestNode } from '../../../src/test-server/index.ts';
 import { send as sendHttp } from '../../support/http-client.ts';
-import { ioredisClusterOf, ioredisOf, suiteCluster } from '../../support/resources.ts';
+import { ioredisClusterOf, ioredisOf } from '../../support/resources.ts';
 import { call, encode, lines } from '../../support/resp-client.ts';
 import { retryTransient, until } from '../../support/wait.ts';
-import type { NodeProcess } from '../../support/nodes/cluster.ts';
+import { followerOf, sharedCluster } from '../../support/test-server.ts';
 import { exchange } from '../../support/tools.ts';
 
 async function postCommand(
-  node: NodeProcess,
+  node: TestNode,
   body: unknown,
   headers: Record<string, string> = {},
 ): Promise<{ status: number; body: unknown; replayed: unknown }> {
-  const { status, json, headers: received } = await sendHttp(node, 'POST /v1/command', body, headers);
+  const httpPort = Number(new URL(node.httpUrl).port);
+  const { status, json, headers: received } = await sendHttp({ httpPort }, 'POST /v1/command', body, headers);
   return { status, body: json, replayed: received['idempotency-replayed'] ?? null };
 }
 
 describe('three nodes', () => {
-  const cluster = suiteCluster(3);
-  let leader: NodeProcess;
-  let follower: NodeProcess;
+  const cluster = sharedCluster({ args: ['--cluster-enabled', 'yes'] });
+  let leader: TestNode;
+  let follower: TestNode;
 
   beforeEach(async () => {
-    leader = await cluster.leader();
-    follower = await cluster.follower();
+    leader = await cluster().leader();
+    follower = await followerOf(cluster());
   });
 
   /** Returns a client that reads from the current follower and stays with that node. */
@@ -39,7 +41,7 @@ describe('three nodes', () => {
   }
 
   /** Returns the number of commands that the node's client port has processed so far. */
-  async function commandsOf(node: NodeProcess): Promise<number> {
+  async function commandsOf(node: TestNode): Promise<number> {
     return Number(/total_commands_processed:(\d+)/.exec(await call(node, 'INFO', 'stats'))![1]);
   }
 
@@ -78,15 +80,15 @@ describe('three nodes', () => {
   test('a script counts the subscribers of a name that it builds, also after a transfer of leadership', async () => {
     const script =
       "return {redis.call('PUBLISH', 'user:' .. 7, ''), redis.call('PUBSUB', 'NUMSUB', 'user:' .. 7)[2]}";
-    const countsAt = (node: NodeProcess): Promise<unknown> =>
+    const countsAt = (node: TestNode): Promise<unknown> =>
       retryTransient(() => call(node, 'EVAL', script, '0'));
     const [here, there] = [ioredisOf(leader), ioredisOf(follower)];
     expect(await countsAt(leader)).toEqual([0, 0]);
     await Promise.all([here.psubscribe('user:*'), there.subscribe('user:7')]);
     expect(await countsAt(leader)).toEqual([2, 1]);
-    const transfer = async (from: NodeProcess, to: NodeProcess): Promise<void> => {
+    const transfer = async (from: TestNode, to: TestNode): Promise<void> => {
       await call(from, 'FAILOVER', 'TO', '127.0.0.1', String(to.port));
-      await until('the transfer', async () => (await cluster.leader()) === to);
+      await until('the transfer', async () => (await cluster().leader()) === to);
     };
     await transfer(leader, follower);
     await here.punsubscribe('user:*');
@@ -114,7 +116,7 @@ describe('three nodes', () => {
       expect(await postCommand(node, ['CLIENT', 'ID'])).toMatchObject({ status: 400 });
       expect(await postCommand(node, { not: 'an array' })).toMatchObject({ status: 400 });
     }
-    const form = await fetch(`http://127.0.0.1:${leader.httpPort}/v1/command`, {
+    const form = await fetch(`${leader.httpUrl}/v1/command`, {
       method: 'POST',
       headers: { 'content-type': 'text/plain' },
       body: '["SET","http","from a web page"]',
@@ -128,7 +130,7 @@ describe('three nodes', () => {
       body: { result: 1 },
       replayed: null,
     });
-    for (const node of cluster.nodes) {
+    for (const node of cluster().nodes) {
       expect(await postCommand(node, ['INCR', 'orders'], headers)).toMatchObject({
         status: 200,
         body: { result: 1 },
@@ -149,7 +151,7 @@ describe('three nodes', () => {
       await retryTransient(() => writer.set('fresh', at));
       expect(await retryTransient(() => reader.get('fresh'))).toBe(String(at));
     }
-    const follows = ioredisOf(await cluster.follower());
+    const follows = ioredisOf(await followerOf(cluster()));
     await expect(follows.get('fresh')).rejects.toThrow('MOVED');
     await follows.readonly();
     expect(await follows.get('fresh')).toBe('299');
@@ -180,13 +182,13 @@ describe('three nodes', () => {
   test('ioredis reads its own writes from followers', async () => {
     const client = ioredisClusterOf([leader], { scaleReads: 'slave' });
     await retryTransient(() => client.set('scaled', 'first'));
-    const before = await Promise.all(cluster.nodes.map(commandsOf));
+    const before = await Promise.all(cluster().nodes.map(commandsOf));
     for (let at = 0; at < 200; at += 1) {
       await retryTransient(() => client.set('scaled', at));
       expect(await retryTransient(() => client.get('scaled'))).toBe(String(at));
     }
-    const after = await Promise.all(cluster.nodes.map(commandsOf));
-    const taken = cluster.nodes.map((node, at) => ({ node, commands: after[at]! - before[at]! }));
+    const after = await Promise.all(cluster().nodes.map(commandsOf));
+    const taken = cluster().nodes.map((node, at) => ({ node, commands: after[at]! - before[at]! }));
     const onFollowers = taken
       .filter(({ node }) => node !== leader)
       .reduce((sum, { commands }) => sum + commands, 0);
@@ -207,29 +209,29 @@ describe('three nodes', () => {
     await until('some rounds', () => rounds > 50);
     // The leader is paused while another one is elected. It resumes still believing that it leads, with
     // requests queued.
-    leader.process!.kill('SIGSTOP');
-    expect(await cluster.leader()).not.toBe(leader);
-    leader.process!.kill('SIGCONT');
+    await leader.freeze();
+    expect(await cluster().leader()).not.toBe(leader);
+    await leader.resume();
     changed.abort();
     await running;
   });
 
   test('node-redis reads its own writes from followers', async () => {
     const client = createCluster({
-      rootNodes: [{ url: `redis://127.0.0.1:${leader.port}` }],
+      rootNodes: [{ url: leader.url }],
       useReplicas: true,
     });
     client.on('error', () => undefined);
     await client.connect();
     onTestFinished(() => client.destroy());
     await retryTransient(() => client.set('replicas', 'first'));
-    const before = await Promise.all(cluster.nodes.map(commandsOf));
+    const before = await Promise.all(cluster().nodes.map(commandsOf));
     for (let at = 0; at < 200; at += 1) {
       await retryTransient(() => client.set('replicas', String(at)));
       expect(await retryTransient(() => client.get('replicas'))).toBe(String(at));
     }
-    const after = await Promise.all(cluster.nodes.map(commandsOf));
-    const onFollowers = cluster.nodes.reduce(
+    const after = await Promise.all(cluster().nodes.map(commandsOf));
+    const onFollowers = cluster().nodes.reduce(
       (sum, node, at) => (node === leader ? sum : sum + after[at]! - before[at]!),
       0,
     );

@@ -8,7 +8,6 @@ import { existsSync, mkdtempSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Agent } from 'undici';
 import type { StatusReply } from '../../../src/cli/node-report.ts';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
@@ -18,22 +17,13 @@ import { freePort } from '../ports.ts';
 import { hasExited, startLogged, stopProcess } from '../processes.ts';
 import { until, waitFor } from '../wait.ts';
 import type { Credentials } from './credentials.ts';
+import { compareDigests, type Digest } from './digests.ts';
 
 /**
  * The flags of every cluster whose test is not about timeouts or faults. An election then takes 5 s of
  * silence instead of one, so a busy machine causes none.
  */
 export const LONG_HEARTBEAT: readonly string[] = ['--heartbeat', '500'];
-
-const POLL_MS = 25;
-/** Timeout for the nodes to reach the same index at the end of a test, in ms. */
-const CONVERGENCE_TIMEOUT_MS = 5_000;
-const DIGEST_TIMEOUT_MS = 1_000;
-
-export interface Digest {
-  readonly index: number;
-  readonly digest: string;
-}
 
 export interface NodeProcess {
   readonly id: string;
@@ -307,20 +297,8 @@ export class Cluster {
     }
   }
 
-  async compareDigests(): Promise<void> {
-    const deadline = performance.now() + CONVERGENCE_TIMEOUT_MS;
-    while (performance.now() < deadline) {
-      const all = await Promise.all(this.running.map((node) => this.digest(node, DIGEST_TIMEOUT_MS)));
-      const found = all.filter((digest) => digest !== null);
-      if (found.length < 2) return;
-      const [first] = found;
-      if (found.every(({ index }) => index === first?.index)) {
-        const digests = found.map(({ digest }) => digest);
-        if (new Set(digests).size === 1) return;
-        throw new Error(`the nodes hold different data at index ${first?.index}: ${digests.join(', ')}`);
-      }
-      await sleep(POLL_MS);
-    }
+  compareDigests(): Promise<void> {
+    return compareDigests((timeoutMs) => this.running.map((node) => this.digest(node, timeoutMs)));
   }
 
   /** Stops all nodes without comparing their data, and deletes their files. */
