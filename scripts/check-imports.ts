@@ -101,7 +101,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
 };
 
 /** Runs inside the nodes of `kvorum/testing`. */
-const NODE_CONTROLS: Layer = { imports: ['common', 'server', 'store'], typesOf: [] };
+const NODE_CONTROLS: Layer = { imports: ['common', 'server', 'store'], typesOf: ['raft'] };
 
 /** The client's backend for a directory, which is loaded only on demand. */
 const CLIENT_DIRECTORY: Layer = { imports: ['time', 'common', 'embedded', 'store', 'files'], typesOf: [] };

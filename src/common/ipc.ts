@@ -57,6 +57,10 @@ export class Caller<T extends Functions<T>> {
   /** Rejects the pending calls, and all later ones. */
   fail(error: string): void {
     this.#failure ??= error;
-    for (const settle of this.#pending.values()) settle({ error: this.#failure });
+    this.rejectPending(this.#failure);
+  }
+
+  rejectPending(error: string): void {
+    for (const settle of this.#pending.values()) settle({ error });
   }
 }

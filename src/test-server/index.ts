@@ -45,16 +45,17 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   const layout = await supervisor.start(size, args);
   const nodes = layout.nodes.map(({ id, ...ports }) => nodeOf(supervisor, id, ports));
   const named = (id: string): TestNode => nodes.find((node) => node.id === id) as TestNode;
+  const idOf = (call: string, node: TestNode): string => {
+    if (nodes.includes(node)) return node.id;
+    throw invalid(call, node, 'one of cluster.nodes, such as await cluster.leader()');
+  };
   return {
     ...serviceOf(supervisor, layout),
     nodes: [...nodes],
     leader: async () => named(await caller.call('leader')),
-    transfer: async () => named(await caller.call('transfer')),
-    async isolate(node) {
-      if (!nodes.includes(node))
-        throw invalid('isolate()', node, 'one of cluster.nodes, such as await cluster.leader()');
-      await caller.call('isolate', node.id);
-    },
+    transfer: async (to) =>
+      named(await caller.call('transfer', to === undefined ? null : idOf('transfer()', to))),
+    isolate: async (node) => caller.call('isolate', idOf('isolate()', node)),
     heal: () => caller.call('heal'),
   };
 }
@@ -100,6 +101,8 @@ function addressesOf({ port, httpPort }: Ports): Addresses {
 function checkOptions(options: ServerOptions, names: readonly string[]): void {
   const problem = tooOld(process.versions.node);
   if (problem !== null) throw new Error(problem);
+  if (process.versions['pnp'] !== undefined)
+    throw new Error("a node can't run with Yarn's Plug'n'Play; set nodeLinker: node-modules in .yarnrc.yml");
   const expected = `an object with ${names.join(' or ')}`;
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw invalid('options', options, expected);
@@ -111,5 +114,7 @@ function checkOptions(options: ServerOptions, names: readonly string[]): void {
 }
 
 function invalid(what: string, value: unknown, expected: string): TypeError {
-  return new TypeError(`${what}: ${inspect(value, { depth: -1 })}; expected ${expected}`);
+  return new TypeError(
+    `${what}: ${inspect(value, { depth: Array.isArray(value) ? 0 : -1 })}; expected ${expected}`,
+  );
 }

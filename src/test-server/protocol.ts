@@ -31,7 +31,7 @@ export interface Supervisor {
   advanceTime(ms: number): Promise<void>;
   act(id: string, action: NodeAction): Promise<void>;
   leader(): Promise<string>;
-  transfer(): Promise<string>;
+  transfer(to: string | null): Promise<string>;
   isolate(id: string): void;
   heal(): Promise<void>;
   /** Never replies, because the supervisor exits. */

@@ -60,8 +60,8 @@ export interface TestCluster extends TestService {
   readonly nodes: readonly TestNode[];
   /** Waits for a leader that has a majority. */
   leader(): Promise<TestNode>;
-  /** Transfers leadership to another node, and returns that node. */
-  transfer(): Promise<TestNode>;
+  /** Transfers leadership to this node, or else to any other, and returns the new leader. */
+  transfer(to?: TestNode): Promise<TestNode>;
   /** Cuts a node off from the other nodes. Clients can still reach it at its own addresses. */
   isolate(node: TestNode): Promise<void>;
   /** Ends the isolation of all nodes, and waits until they serve requests. */

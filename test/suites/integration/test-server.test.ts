@@ -44,6 +44,7 @@ function testService(service: () => TestService): void {
     await redis.function('LOAD', "#!lua name=lib\nredis.register_function('f', function() return 1 end)");
     const lease = String(await redis.call('KVORUM.LEASE', 'GRANT', HOUR_MS));
     const id = await redis.client('ID');
+    await redis.call('CLIENT', 'PAUSE', HOUR_MS, 'WRITE');
     await service().reset();
     expect(await redis.client('ID')).toBe(id);
     expect([await redis.dbsize(), await redis.script('EXISTS', sha), await redis.function('LIST')]).toEqual([
@@ -80,12 +81,19 @@ describe('a server', () => {
   test('keeps its address, data and time through a crash, and refuses connections meanwhile', async () => {
     const redis = clientOf(server);
     await redis.pipeline().set('kept', '1').set('expires', '1', 'PX', HOUR_MS).exec();
+    await redis.call(
+      'SET',
+      'leased',
+      '1',
+      'LEASE',
+      String(await redis.call('KVORUM.LEASE', 'GRANT', HOUR_MS)),
+    );
     await server.kill();
     await expect(fetch(server.httpUrl)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } });
     await expect(server.freeze()).rejects.toThrow('n1 is not running');
     await server.advanceTime(HOUR_MS + 1);
     await server.start();
-    expect(await redis.mget('kept', 'expires')).toEqual(['1', null]);
+    expect(await redis.mget('kept', 'expires', 'leased')).toEqual(['1', null, null]);
   });
 
   test('rejects a wrong option or argument by its name', async () => {
@@ -94,6 +102,8 @@ describe('a server', () => {
       [() => startServer({ args: '--proxy' } as never), "option args: '--proxy'"],
       [() => startServer({ args: ['--port', '1'] }), 'remove --port'],
       [() => startServer({ args: ['--maxmemory 10mb'] }), 'contains a space'],
+      [() => startServer({ args: ['--maxmemory', 1] as never }), "[ '--maxmemory', 1 ]"],
+      [() => startServer({ args: ['--maxmemroy', '1mb'] }), 'option args: '],
       [() => startServer({ args: ['--fsync', 'often'] }), '--fsync: "often"'],
       [() => startCluster({ nodes: 10 }), 'option nodes: 10'],
       [() => server.advanceTime(-1), 'advanceTime(): -1'],
@@ -135,5 +145,9 @@ describe('a cluster', () => {
     const former = await cluster.leader();
     const leader = await cluster.transfer();
     expect([(await healthOf(former)).role, (await healthOf(leader)).role]).toEqual(['follower', 'leader']);
+    expect(await cluster.transfer(former)).toBe(former);
+    await expect(cluster.transfer('n1' as never)).rejects.toThrow(
+      "transfer(): 'n1'; expected one of cluster.nodes",
+    );
   });
 });

@@ -92,6 +92,17 @@ test('an isolated node takes clients, but gets no writes until it is healed', as
   expect(await disconnectAfterTest(new Redis(node.url)).get('count')).toBe('20');
 });
 
+test('a call continues at the successor of a leader that is frozen during it', async () => {
+  await using cluster = await startCluster();
+  const redis = disconnectAfterTest(new Redis(cluster.url, RECONNECTING));
+  await redis.eval("for at = 1, 30000 do redis.call('SET', at, 1, 'EX', 600) end", 0);
+  const leader = await cluster.leader();
+  const advanced = cluster.advanceTime(600_001);
+  while ((await redis.dbsize()) === 30_000);
+  await Promise.all([advanced, leader.freeze()]);
+  expect(await redis.dbsize()).toBe(0);
+});
+
 test('all nodes can be stopped and started, one at a time or together', async () => {
   await using cluster = await startCluster({ nodes: 5, args: ['--password', 'secret'] });
   const redis = disconnectAfterTest(new Redis(cluster.url, { ...RECONNECTING, password: 'secret' }));

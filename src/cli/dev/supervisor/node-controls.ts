@@ -1,9 +1,11 @@
 /**
  * Runs inside a node of `kvorum/testing`, and lets the supervisor control it whatever its users and passwords
- * are. It wraps three methods of the server, so that the server itself has no code for tests.
+ * are. It wraps four methods of the server, so that the server itself has no code for tests.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { answerCalls } from '../../../common/ipc.ts';
+import type { NodeId } from '../../../raft/types.ts';
+import { ClientPort } from '../../../server/clients/client-port.ts';
 import { Driver } from '../../../server/engine/driver.ts';
 import { MemberHealth } from '../../../server/health/member-health.ts';
 import { obstacleOf } from '../../../server/http/status-routes.ts';
@@ -15,12 +17,13 @@ import { callOf } from '../../../store/table.ts';
 const POLL_MS = 2;
 const FLUSHES = [['FLUSHALL'], ['SCRIPT', 'FLUSH'], ['FUNCTION', 'FLUSH']];
 
-const running: { driver?: Driver; router?: Router } = {};
+const running: { driver?: Driver; router?: Router; port?: ClientPort } = {};
 let offsetMs = 0;
 
 // oxlint-disable typescript/unbound-method -- each is called with its object
 const { start } = Driver.prototype;
 const { attach } = Router.prototype;
+const { listen } = ClientPort.prototype;
 const { time } = MemberHealth.prototype;
 // oxlint-enable typescript/unbound-method
 Driver.prototype.start = function () {
@@ -31,15 +34,19 @@ Router.prototype.attach = function (shards) {
   running.router = this;
   attach.call(this, shards);
 };
+ClientPort.prototype.listen = function () {
+  running.port = this;
+  return listen.call(this);
+};
 // Only the cluster time moves. A jump of the nodes' own clocks would look like skew, and move leadership.
 MemberHealth.prototype.time = function () {
   return time.call(this) + offsetMs;
 };
 
 function parts(): Required<typeof running> {
-  const { driver, router } = running;
-  if (driver === undefined || router === undefined) throw new Error('starting');
-  return { driver, router };
+  const { driver, router, port } = running;
+  if (driver === undefined || router === undefined || port === undefined) throw new Error('starting');
+  return { driver, router, port };
 }
 
 async function run(call: Call): Promise<void> {
@@ -57,11 +64,14 @@ export interface NodeControls {
   serve(): Promise<void>;
   /** Proves that the node is that leader. */
   lead(): Promise<void>;
-  transfer(): Promise<void>;
+  transfer(to: string | null): Promise<void>;
   /** Removes keys, scripts, functions and leases. */
   clear(): Promise<void>;
-  /** Advances lease time, and waits until the keys and leases that have expired are removed. */
-  expire(leaseMs: number): Promise<void>;
+  /** Ends `CLIENT PAUSE`. */
+  unpause(): void;
+  advanceLeases(ms: number): Promise<void>;
+  /** Waits until the keys and leases that have expired are removed. */
+  awaitExpiry(): Promise<void>;
 }
 
 const controls: NodeControls = {
@@ -77,18 +87,20 @@ const controls: NodeControls = {
     if (driver.leading) await controls.serve();
     if (!driver.leading || driver.successor !== null) throw new Error('not the leader');
   },
-  async transfer() {
-    if (!(await parts().driver.transfer(null))) throw new Error('no other node has taken over');
+  async transfer(to) {
+    if (!(await parts().driver.transfer(to as NodeId | null)))
+      throw new Error('no other node has taken over');
   },
   async clear() {
     const leases = parts().driver.store.leases.list(0, Infinity);
     const kills = leases.map(({ id }) => ['KVORUM.LEASE', 'KILL', String(id)]);
     await Promise.all([...FLUSHES, ...kills].map((args) => run(callOf(args))));
   },
-  async expire(leaseMs) {
+  unpause: () => parts().port.unpause(),
+  advanceLeases: (ms) => run({ command: tickCommand, args: [tickCommand.name, String(ms * 1000)] }),
+  async awaitExpiry() {
     const { driver } = parts();
     const { store } = driver;
-    await run({ command: tickCommand, args: [tickCommand.name, String(leaseMs * 1000)] });
     const now = driver.now();
     while (driver.leading && (store.hasDue(now) || store.leases.firstOverdue !== undefined))
       await sleep(POLL_MS);

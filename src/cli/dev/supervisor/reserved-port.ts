@@ -4,7 +4,7 @@ import { HOST } from '../node-process.ts';
 
 /**
  * Returns a free port that stays reserved until this process exits, so that a parallel test can't take it
- * while a node is down. An open connection keeps the kernel from choosing the port for another socket, but
+ * while a node is down. An open connection keeps Linux from choosing the port for another socket, but
  * allows a server to bind it by its number. Connections are refused while no server listens.
  */
 export async function reservePort(): Promise<number> {

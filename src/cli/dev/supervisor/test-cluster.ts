@@ -25,6 +25,8 @@ export class TestCluster implements Supervisor {
   readonly #front: Forwarder[] = [];
   #search: Promise<TestNode> | null = null;
   #timeOffsetMs = 0;
+  /** Time that was advanced, but that no leader has counted against leases yet. */
+  #owedLeaseMs = 0;
   #isClosed = false;
 
   async prepare(size: number | null, args: readonly string[]): Promise<Layout> {
@@ -66,17 +68,19 @@ export class TestCluster implements Supervisor {
 
   async reset(): Promise<void> {
     await this.restore();
+    await Promise.all(this.#nodes.map((node) => node.controls.call('unpause')));
     await this.#atLeader((leader) => leader.controls.call('clear'));
   }
 
   async advanceTime(ms: number): Promise<void> {
     this.#timeOffsetMs += ms;
+    this.#owedLeaseMs += ms;
     for (const node of this.#nodes) {
       const sent = this.#sendTime(node);
       // A frozen node gets the offset when it resumes.
       if (!node.isFrozen) await sent;
     }
-    if (this.#hasMajority) await this.#atLeader((leader) => leader.controls.call('expire', ms));
+    await this.#expire();
   }
 
   async act(id: string, action: NodeAction): Promise<void> {
@@ -92,12 +96,14 @@ export class TestCluster implements Supervisor {
     return (await this.#findLeader(WAIT_MS_MAX)).id;
   }
 
-  async transfer(): Promise<string> {
+  async transfer(to: string | null): Promise<string> {
+    if (to !== null && !this.#node(to).isAvailable)
+      throw new Error(`transfer(): ${to} is not running, or is frozen or isolated`);
     if (this.#nodes.filter((node) => node.isAvailable).length < 2)
       throw new Error('transfer() needs two nodes that run and are neither frozen nor isolated');
     const former = await this.leader();
     await this.#atLeader(async (leader) => {
-      if (leader.id === former) await leader.controls.call('transfer');
+      if (to === null ? leader.id === former : leader.id !== to) await leader.controls.call('transfer', to);
     });
     await this.#settle(this.#nodes.filter((node) => node.isAvailable));
     return this.leader();
@@ -162,6 +168,22 @@ export class TestCluster implements Supervisor {
       if (node.failure !== null) throw new Error(node.failure);
     };
     await Promise.all(nodes.map(settle));
+    if (this.#owedLeaseMs > 0) await this.#expire();
+  }
+
+  /** Removes what the advanced time has expired. Without a majority, that is left to `#settle`. */
+  async #expire(): Promise<void> {
+    if (!this.#hasMajority) return;
+    await this.#atLeader(async ({ controls }) => {
+      const ms = this.#owedLeaseMs;
+      this.#owedLeaseMs = 0;
+      await controls.call('advanceLeases', ms).catch((error: unknown) => {
+        // If the outcome is unknown, leases may end early. They never outlive the advanced time.
+        this.#owedLeaseMs += ms;
+        throw error;
+      });
+      await controls.call('awaitExpiry');
+    });
   }
 
   #findLeader(limitMs: number): Promise<TestNode> {
@@ -187,17 +209,21 @@ export class TestCluster implements Supervisor {
   /** Repeats the action if leadership changes during it. */
   async #atLeader(action: (leader: TestNode) => Promise<void>): Promise<void> {
     await retry('the leader has not done that', WAIT_MS_MAX, async () =>
-      action(await this.#findLeader(WAIT_MS_MAX)),
+      within(WAIT_MS_MAX, action(await this.#findLeader(WAIT_MS_MAX))),
     );
   }
 }
 
-async function prove(node: TestNode, state: 'listen' | 'serve' | 'lead'): Promise<void> {
+function prove(node: TestNode, state: 'listen' | 'serve' | 'lead'): Promise<void> {
+  return within(PROOF_MS_MAX, node.controls.call(state));
+}
+
+async function within(limitMs: number, reply: Promise<void>): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error('no reply')), PROOF_MS_MAX);
+    timer = setTimeout(() => reject(new Error('no reply')), limitMs);
   });
-  await Promise.race([node.controls.call(state), timeout]).finally(() => clearTimeout(timer));
+  await Promise.race([reply, timeout]).finally(() => clearTimeout(timer));
 }
 
 async function retry<T>(problem: string, limitMs: number, attempt: () => Promise<T>): Promise<T> {

@@ -10,6 +10,8 @@ import type { Forwarder } from './forwarder.ts';
 import type { NodeControls } from './node-controls.ts';
 
 const PRELOAD = pathToFileURL(programFile('cli/dev/supervisor/preload')).href;
+/** A line of the file that holds the directives of the option `args`. */
+const ARGS_LOCATION = /\S*args\.conf:\d+/g;
 /** Lines of the log that explain an exit without an error message. */
 const LAST_LINES = 3;
 
@@ -63,7 +65,7 @@ export class TestNode {
     const errors: string[] = [];
     let last: string[] = [];
     const running = this.#process.run((line, isError) => {
-      if (isError) errors.push(line);
+      if (isError) errors.push(line.replaceAll(ARGS_LOCATION, 'option args'));
       else last = [...last, line].slice(-LAST_LINES);
       sendToParent({ node: this.id, line } satisfies LogLine);
     });
@@ -95,5 +97,6 @@ export class TestNode {
     if (!this.isRunning) throw new Error(`${this.id} is not running; call start() first`);
     this.#process.child?.kill(isFrozen ? 'SIGSTOP' : 'SIGCONT');
     this.isFrozen = isFrozen;
+    if (isFrozen) this.#caller?.rejectPending(`${this.id} is frozen`);
   }
 }
