@@ -115,6 +115,7 @@ export class Journal {
       fsyncIntervalMs: settings.syncInterval,
       segmentBytes: settings.persistence === 'snapshot' ? SMALL_SEGMENT_BYTES : SEGMENT_BYTES,
       firstSegmentBytes: SMALL_SEGMENT_BYTES,
+      removesPrepared: true,
       identity: IDENTITY,
       acceptLoss: settings.acceptLoss,
       bootstrap: {

@@ -156,6 +156,9 @@ const REQUEST_MS_MAX = 300_000;
  */
 const IDLE_MS_MAX = 300_000;
 
+/** A segment of the full size would take a tenth of the start of a new node. */
+const FIRST_SEGMENT_BYTES = 2 ** 20;
+
 /** Name of the RPC that forwards client requests to the leader. */
 const FORWARD_RPC = 'forward';
 
@@ -772,6 +775,7 @@ class Server {
       storage: directStorage(memory ?? machineMemoryShare(), atCallbackEnd, systemClock.every),
       fsync,
       fsyncIntervalMs,
+      firstSegmentBytes: FIRST_SEGMENT_BYTES,
       identity: { clusterId: beginning?.clusterId ?? '', nodeId: id, group: GROUP },
       bootstrap: bootstrapOf(beginning?.configuration ?? null),
       select: isSkipRecord,

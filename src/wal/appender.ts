@@ -327,7 +327,7 @@ export class Appender {
     } finally {
       await (await this.#prepared)?.close();
       // After a failure the directory may belong to another process.
-      if (this.#options.firstSegmentBytes !== undefined && this.#failure === null)
+      if (this.#options.removesPrepared === true && this.#failure === null)
         await this.#storage.remove(join(this.#directory, PREPARED_NAME)).catch(() => undefined);
       await this.#tail.file.close();
       await this.#hardState.close();

@@ -34,11 +34,10 @@ export interface WalOptions {
   readonly fsyncIntervalMs?: number;
   /** Size of a segment file. */
   readonly segmentBytes?: number;
-  /**
-   * For directories that should stay small: the size of the first segment. With it, `close` removes the
-   * prepared segment.
-   */
+  /** Size of the first segment of a new log, which is written and read before the log can be used. */
   readonly firstSegmentBytes?: number;
+  /** For directories that should stay small: whether `close` removes the prepared segment. */
+  readonly removesPrepared?: boolean;
   /**
    * Must match the owner of a directory that is claimed or set up. The cluster id is ignored if the directory
    * is set up, because the directory has its own. The directory also has its own incarnation.
