@@ -50,6 +50,7 @@ const EXTENSIONS = { esm: 'js', cjs: 'cjs' };
  */
 const COMMAND_CHUNKS = [
   { name: 'startup', test: /src\/(?:common\/runtime|cli\/is-check|cli\/process-one)\.ts$/ },
+  { name: 'builtin-cache', test: /src\/cli\/builtin-cache\.ts$/ },
   { name: 'own-process', test: /src\/cli\/own-process\.ts$/ },
   { name: 'program', test: /src\/cli\/program\.ts$/ },
   { name: 'client', test: /src\/cli\/(?:repl\/repl|status)\.ts$/ },

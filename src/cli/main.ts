@@ -50,12 +50,15 @@ if (problem !== null) {
   sizeThreadPool();
   // Takes effect only for modules loaded after the call, hence the imports below.
   module.enableCompileCache();
-  const { withImpliedCommand } = await import('./implied-command.ts');
-  process.argv = withImpliedCommand(process.argv);
-  const { servesWithDefaultMemory, withNodeFlags } = await import('./own-process.ts');
+  const { withDefaultFlags } = await import('./builtin-cache.ts');
+  const { servesWithDefaultMemory, withNodeFlags } = await withDefaultFlags(async () => {
+    const { withImpliedCommand } = await import('./implied-command.ts');
+    process.argv = withImpliedCommand(process.argv);
+    return import('./own-process.ts');
+  });
   // Restart the process with Node's flags now, before the CLI's modules are loaded, so that they are not
   // loaded twice. If the process can't be replaced, `serve` tries again and reports why.
   if (servesWithDefaultMemory(process)) await withNodeFlags(null);
-  const { run } = await import('./program.ts');
+  const { run } = await withDefaultFlags(() => import('./program.ts'));
   await run(process.argv, withNodeFlags);
 }

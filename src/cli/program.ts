@@ -18,6 +18,7 @@ import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
 import { memoryOption } from './backup/source.ts';
 import { CommandError, NoResponse } from '../common/command-error.ts';
+import { withDefaultFlags } from './builtin-cache.ts';
 import { addExamples, addSettings, firstSentenceOf } from './help.ts';
 import { applyCommand } from './apply/command.ts';
 import { initCommand } from './init/command.ts';
@@ -564,7 +565,7 @@ function serveCommand(prepare: PrepareProcess): Command {
     const shortage = tooLittleMemory(availableMemory(), heapBytes());
     if (shortage !== null) throw new CommandError(shortage);
     const config = readConfig(flags, process.env, file);
-    const { checkSettings, serve } = await import('./serve.ts');
+    const { checkSettings, serve } = await withDefaultFlags(() => import('./serve.ts'));
     await (check ? checkSettings : serve)(config, file);
   });
 }
