@@ -35,13 +35,16 @@ const NODE_NEWEST = '26.10.0';
 
 /** Files that a package may hold. */
 const EXPECTED =
-  /^(?:package\.json|README\.md|CHANGELOG\.md|ARCHITECTURE\.md|CONTRIBUTING\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|conf|cfg|env|sh)|deploy\/celery\/follow_master\.py|deploy\/helm\/kvorum\/.*\.(?:yaml|json|tpl|txt)|docs\/(?:README|(?:[a-z]+\/)?[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/[a-z]+\/.*\.(?:c?js|js\.map|d\.c?ts)|dist\/packages\/swagger-ui\/static\/.*)$/;
+  /^(?:package\.json|README\.md|CHANGELOG\.md|ARCHITECTURE\.md|CONTRIBUTING\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|conf|cfg|env|sh)|deploy\/celery\/follow_master\.py|deploy\/helm\/kvorum\/.*\.(?:yaml|json|tpl|txt)|docs\/(?:README|(?:[a-z]+\/)?[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/[a-z-]+\/.*\.(?:c?js|js\.map|d\.c?ts)|dist\/packages\/swagger-ui\/static\/.*)$/;
 
 const REQUIRED = [
   'docs/operations/console.png',
   'dist/server/console/files.json',
   'dist/THIRD-PARTY-LICENSES.txt',
   'dist/sbom.cdx.json',
+  // `kvorum/testing` starts these by their paths.
+  'dist/cli/dev/supervisor/main.js',
+  'dist/cli/dev/supervisor/preload.js',
   // The manual links to it for the edge cases that differ from Redis.
   'test/differential/README.md',
 ];
@@ -188,7 +191,8 @@ const INFERRED_EXPORTS = `
 function compileProgram(): string {
   const types = `@types/node@${manifest.devDependencies['@types/node']}`;
   run('npm', ['install', ...QUIETLY, '--ignore-scripts', types]);
-  copyFileSync(join(ROOT, 'test/support/package/program.ts'), join(PACKED, 'program.ts'));
+  for (const file of ['program.ts', 'testing.ts'])
+    copyFileSync(join(ROOT, 'test/support/package', file), join(PACKED, file));
   writeFileSync(join(PACKED, 'inferred.ts'), INFERRED_EXPORTS);
   // Without `skipLibCheck`, the package's own declarations are checked, too.
   const compilerOptions = {
@@ -200,10 +204,10 @@ function compileProgram(): string {
   };
   writeFileSync(
     join(PACKED, 'tsconfig.json'),
-    JSON.stringify({ compilerOptions, files: ['program.ts', 'inferred.ts'] }),
+    JSON.stringify({ compilerOptions, files: ['program.ts', 'testing.ts', 'inferred.ts'] }),
   );
   run(join(TOOLS, 'tsc'), ['-p', PACKED]);
-  copyFileSync(join(PACKED, 'program.js'), join(CLONED, 'program.js'));
+  for (const file of ['program.js', 'testing.js']) copyFileSync(join(PACKED, file), join(CLONED, file));
   return '';
 }
 
@@ -230,6 +234,9 @@ function checkUnsupportedRuntimes(): string {
     const source = `import('${name}').then(({ connect }) => connect('http://127.0.0.1:1')).catch(({ message }) => console.log(message))`;
     expectOutput(run(tooOld, ['-e', source]), `needs Node ${NODE_MIN}`);
   }
+  const start =
+    "import('kvorum/testing').then((it) => it.startServer()).catch(({ message }) => console.log(message))";
+  expectOutput(run(tooOld, ['-e', start]), `needs Node ${NODE_MIN}`);
   run(join(TOOLS, 'rolldown'), ['try.js', '--platform', 'browser', '--dir', 'bundle']);
   return expectOutput(run(process.execPath, ['bundle/try.js']), 'this bundle is for browsers');
 }
@@ -338,6 +345,9 @@ try {
       const where = `Node ${run(node, ['--version']).trim()}, from ${from}`;
       await step(`${where}: the program runs`, () => runProgram(node, [], cwd));
       await step(`${where}: a node serves`, () => serve(node, cwd));
+      await step(`${where}: kvorum/testing starts nodes`, () =>
+        expectOutput(run(node, ['testing.js'], cwd), 'done'),
+      );
     }
   for (const node of [OLDEST, NEWEST]) await step('a cluster with TLS serves', () => serveWithTls(node));
   await step('an older Node and a browser bundle fail with a clear message', checkUnsupportedRuntimes);
