@@ -20,10 +20,9 @@ export const RUNNERS: Readonly<Record<string, (name: string) => string[]>> = {
   'node:test': (name) => ['--test', `node/${name}.test.js`],
 };
 
-/** Starts Node without the variables of the Vitest that runs this suite. */
-export function startNode(args: readonly string[], variables: NodeJS.ProcessEnv): Program {
-  const scratch = folder();
-  const env = {
+/** Has none of the variables of the Vitest that runs this suite. */
+export function environmentOf(scratch: string): NodeJS.ProcessEnv {
+  return {
     PATH: process.env['PATH'],
     HOME: scratch,
     TMPDIR: scratch,
@@ -31,7 +30,10 @@ export function startNode(args: readonly string[], variables: NodeJS.ProcessEnv)
     NEXT_TELEMETRY_DISABLED: '1',
     SCRATCH: scratch,
     TIMEOUT_MS: `${TIMEOUT_MS}`,
-    ...variables,
   };
+}
+
+export function startNode(args: readonly string[], variables: NodeJS.ProcessEnv): Program {
+  const env = { ...environmentOf(folder()), ...variables };
   return stopAfterTest(new Program(process.execPath, args, { cwd: PROJECT, env }), 'SIGTERM');
 }
