@@ -5,7 +5,8 @@ import { expect, test } from 'vitest';
 function traceWith(...flags: string[]): { stdout: string; stderr: string } {
   const program = `
     import { optimizeSooner } from ${JSON.stringify(new URL('compiler-flags.ts', import.meta.url).href)};
-    optimizeSooner();
+    optimizeSooner('maglev');
+    optimizeSooner('turbofan');
     const sample = (number) => number + 1;
     Array.from({ length: 2000 }, (_, at) => at).forEach(sample);`;
   const args = ['--no-warnings', '--trace-opt', '--no-concurrent-recompilation', '--no-maglev', ...flags];

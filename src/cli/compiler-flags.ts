@@ -6,18 +6,17 @@
 import { setFlagsFromString } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';
 
-const FLAGS: Readonly<Record<string, number>> = {
-  '--invocation-count-for-maglev': 100,
-  '--invocation-count-for-turbofan': 400,
-  '--minimum-invocations-after-ic-update': 100,
-};
+const FLAGS = {
+  maglev: { '--invocation-count-for-maglev': 100, '--minimum-invocations-after-ic-update': 100 },
+  turbofan: { '--invocation-count-for-turbofan': 400 },
+} as const;
 
 /**
- * Call when the node gets load. Optimizing the code that starts it would delay the start, and optimizing its
- * timers would double the CPU time of its first idle minutes. Flags that Node was started with keep their
- * values.
+ * Call for Maglev when the node has started, because optimizing the code that loads it would only delay that.
+ * Call for Turbofan when load arrives, because it would take nearly half the CPU time of the first idle
+ * minutes. Flags that Node was started with keep their values.
  */
-export function optimizeSooner(): void {
-  for (const [name, value] of Object.entries(FLAGS))
+export function optimizeSooner(compiler: keyof typeof FLAGS): void {
+  for (const [name, value] of Object.entries(FLAGS[compiler]))
     if (nodeFlag(name) === undefined) setFlagsFromString(`${name}=${value}`);
 }

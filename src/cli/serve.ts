@@ -64,7 +64,7 @@ export async function serve(given: Config, file?: ConfigFile): Promise<void> {
       systemd?.beat();
       touchAddressFile();
     },
-    onLoad: optimizeSooner,
+    onLoad: () => optimizeSooner('turbofan'),
   });
   const server = await Promise.race([starting, stopRequested]).catch((error: unknown) => fail(log, error));
   if (typeof server === 'string') return end(log, 0);
@@ -74,6 +74,7 @@ export async function serve(given: Config, file?: ConfigFile): Promise<void> {
     );
   // Node writes its compile cache only on a clean exit, but a restart after a crash needs it most.
   flushCompileCache();
+  optimizeSooner('maglev');
 
   log.info(
     `kvorum ${VERSION} is ready: clients at ${text(server.address)}, HTTP at ${text(server.httpAddress)}, data in ${config.dataDir}, fsync ${config.fsync}, console at ${server.consoleUrl}`,
