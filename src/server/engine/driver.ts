@@ -422,8 +422,10 @@ export class Driver implements Engine {
     this.#catchUp = 'asked';
     submitNoop(this, 'read', (ok) => {
       this.#catchUp = !ok || this.#options.awaitsShards?.() === true ? 'to ask' : 'done';
-      if (this.caughtUp) this.events.caughtUp();
-      else this.#ticker.tickBy(0);
+      if (!this.caughtUp) return this.#ticker.tickBy(0);
+      this.events.caughtUp();
+      // The first requests of a new cluster wait for its version, which the next upkeep raises.
+      if (this.#version.rises) this.#requests.expire();
     });
   }
 
