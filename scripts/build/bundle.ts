@@ -15,7 +15,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { build, type Plugin } from 'rolldown';
-import { COURIER_PROGRAM, PROGRAMS } from '../../src/server/package-files.ts';
+import { COURIER_PROGRAM, PROGRAMS, SUPERVISOR_PROGRAM } from '../../src/server/package-files.ts';
 import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
 import { componentsOf, noticesOf, withSlashes } from './components.ts';
 import { dependenciesOf } from './dependencies.ts';
@@ -38,6 +38,7 @@ const LIBRARY = [
 const GROUPS: readonly { readonly names: readonly string[]; readonly format: 'esm' | 'cjs' }[] = [
   { names: PROGRAMS, format: 'esm' },
   { names: [COURIER_PROGRAM], format: 'esm' },
+  { names: [SUPERVISOR_PROGRAM], format: 'esm' },
   { names: LIBRARY, format: 'esm' },
   // For loaders whose `require` can't load an ES module, such as Jest's. Node itself does not use these.
   { names: LIBRARY, format: 'cjs' },
@@ -57,6 +58,9 @@ const COMMAND_CHUNKS = [
   { name: 'store', test: /src\/(?:store\/state-machine|files\/export|wal\/wal)\.ts$/ },
   { name: 'commands', test: /src\/server\/commands\/table\.ts$/ },
 ].map(({ name, test }) => ({ name, test: (id: string) => test.test(withSlashes(id)) }));
+
+/** The supervisor's entry point is too deep in `dist` to locate files. */
+const SUPERVISOR_CHUNKS = [{ name: 'package-files', test: /package-files\.ts$/ }];
 
 /** As globals, these are getters that V8 calls on each use. */
 const IMPORTED_GLOBALS: Record<string, [module: string, name: string]> = {
@@ -126,7 +130,10 @@ export async function bundle(root: string): Promise<Component[]> {
           chunkFileNames: `chunks/[name]-[hash].${EXTENSIONS[format]}`,
           sourcemap: format === 'esm',
           sourcemapExcludeSources: true,
-          codeSplitting: { groups: names === PROGRAMS ? COMMAND_CHUNKS : [] },
+          codeSplitting: {
+            groups:
+              names === PROGRAMS ? COMMAND_CHUNKS : names[0] === SUPERVISOR_PROGRAM ? SUPERVISOR_CHUNKS : [],
+          },
           comments: { legal: true, annotation: false, jsdoc: false },
           // V8 keeps the source in the heap, with two bytes per character unless all are ASCII.
           minify: { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },

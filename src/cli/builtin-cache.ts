@@ -6,6 +6,7 @@ import { setFlagsFromString } from 'node:v8';
 
 /** The defaults of those flags. V8 reads the sizes only when it creates a heap. */
 const DEFAULTS: Readonly<Record<string, string>> = {
+  '--initial-old-space-size': '--initial-old-space-size=0',
   '--max-old-space-size': '--max-old-space-size=0',
   '--max-semi-space-size': '--max-semi-space-size=0',
   '--min-semi-space-size': '--min-semi-space-size=0',

@@ -19,15 +19,17 @@ export function packageFile(path: string): string {
 export const PROGRAMS = [
   'cli/main',
   'cli/dev/with-parent',
-  'cli/dev/supervisor/main',
   'cli/dev/supervisor/preload',
   'cli/shell/watchdog/main',
   'cli/shell/watchdog/spawner',
 ] as const;
 
-/** A program that must start quickly, so it shares no chunk with the others. */
+/** Programs that must start quickly, so they share no chunk with the others. */
 export const COURIER_PROGRAM = 'transport/courier-thread';
+export const SUPERVISOR_PROGRAM = 'cli/dev/supervisor/main';
 
-export function programFile(name: (typeof PROGRAMS)[number] | typeof COURIER_PROGRAM): string {
+export function programFile(
+  name: (typeof PROGRAMS)[number] | typeof COURIER_PROGRAM | typeof SUPERVISOR_PROGRAM,
+): string {
   return packageFile(`${name}${IS_BUILD ? '.js' : '.ts'}`);
 }

@@ -10,6 +10,8 @@ import type { Forwarder } from './forwarder.ts';
 import type { NodeControls } from './node-controls.ts';
 
 const PRELOAD = pathToFileURL(programFile('cli/dev/supervisor/preload')).href;
+/** More than a start allocates, so that no full garbage collection delays it. */
+const INITIAL_OLD_SPACE = '--initial-old-space-size=64';
 /** A line of the file that holds the directives of the option `args`. */
 const ARGS_LOCATION = /\S*args\.conf:\d+/g;
 /** Lines of the log that explain an exit without an error message. */
@@ -35,7 +37,7 @@ export class TestNode {
     this.ports = ports;
     this.#process = new NodeProcess({
       flags,
-      execArgv: [...nodeFlagsFor(memory), '--import', PRELOAD],
+      execArgv: [...nodeFlagsFor(memory), INITIAL_OLD_SPACE, '--import', PRELOAD],
       env: allocatorVariables(memory),
       stdio: ['pipe', 'pipe', 'pipe', 'ipc'],
     });
