@@ -4,8 +4,10 @@
  *   npm run bench -- start [--rounds 11] [--against BUILT_CHECKOUT]
  */
 import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import type * as testing from '../src/test-server/index.ts';
 import { stopProcess } from '../test/support/processes.ts';
 import { freshFolder, HOST, type KvorumNode, startKvorum, until } from './processes.ts';
 import { short, table } from './report/text.ts';
@@ -33,6 +35,20 @@ async function firstWrite(count: number, program: string): Promise<KvorumNode[]>
   return nodes;
 }
 
+/** Returns no durations for a build without `kvorum/testing`. */
+async function testServer(checkout: string): Promise<Record<string, number>> {
+  const file = join(checkout, 'dist/test-server/index.js');
+  if (!existsSync(file)) return {};
+  const { startServer } = (await import(file)) as typeof testing;
+  const startedAt = performance.now();
+  await using server = await startServer();
+  if (!(await ask(server, 'SET', 'a', '1')).includes('OK')) throw new Error('not acknowledged');
+  return {
+    '`startServer()`, to its first write': performance.now() - startedAt,
+    '`reset()`': await timed(() => server.reset()),
+  };
+}
+
 /** Returns the duration of each measurement in ms. */
 async function round(checkout: string): Promise<Record<string, number>> {
   const program = join(checkout, 'dist/cli/main.js');
@@ -46,6 +62,7 @@ async function round(checkout: string): Promise<Record<string, number>> {
   return {
     'a new node, to its first write': single,
     'a new cluster of three, to its first write': cluster,
+    ...(await testServer(checkout)),
     '`kvorum repl … GET a`': repl,
     "`import('kvorum')`": await timed(() => run('--eval', "import('kvorum')")),
     'Node alone': await timed(() => run('--eval', '0')),
