@@ -2,10 +2,6 @@ import { hostname } from 'node:os';
 
 /** Names this process for an operator who looks for the holder of a lock. */
 export function processName(): string {
-  try {
-    return `${hostname()} pid ${process.pid}`;
-  } catch {
-    // Deno needs a permission for the host name.
-    return `pid ${process.pid}`;
-  }
+  // Deno would stop the program to ask for a permission to read the host name.
+  return `${'Deno' in globalThis ? '' : `${hostname()} `}pid ${process.pid}`;
 }
