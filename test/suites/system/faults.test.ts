@@ -2,7 +2,7 @@ import { readdirSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import { expect, onTestFinished, test } from 'vitest';
-import { ioredisOf, startProcessCluster } from '../../support/resources.ts';
+import { ioredisClusterOf, ioredisOf, startProcessCluster } from '../../support/resources.ts';
 import { call } from '../../support/resp-client.ts';
 import { until, waitFor } from '../../support/wait.ts';
 import { Writers, type WritersOptions } from '../../support/writers.ts';
@@ -130,7 +130,8 @@ test('without a majority a write fails instead of hanging, and service resumes w
   );
   await expect(client.get('a')).rejects.toThrow(/^CLUSTERDOWN/);
   await cluster.launchAll(others);
-  expect(['1', '2']).toContain(await call(await cluster.leader(), 'GET', 'a'));
+  // A restarted node that wins the election during its replay passes leadership on, so follow redirects.
+  expect(['1', '2']).toContain(await ioredisClusterOf([await cluster.leader()]).get('a'));
 });
 
 test('a single node keeps all data across kill -9 and SIGTERM', async () => {
