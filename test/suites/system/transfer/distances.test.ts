@@ -71,7 +71,8 @@ test.runIf(hasRedis)(
   async () => {
     const [redis, node, transfer] = await pair();
     await call(redis, 'EVAL', PLACES, '0');
-    const gate = await startGate(node, /halfway/, async () => copier.child.kill('SIGKILL'));
+    // The copier must have sent the whole batch when it is killed.
+    const gate = await startGate(node, /halfway.*\r\nEXEC\r\n/s, async () => copier.child.kill('SIGKILL'));
     const copier = await new Transfer(redis.url, gate).follow('import');
     const writes = Array.from({ length: 4000 }, () => 'INCR counter');
     // Redis is then ahead of the stream by several batches.
