@@ -122,7 +122,7 @@ export function systemsOf(build: string, program: string, buildFlags: string): S
 }
 
 /** Sends one command, and rejects if the reply is an error. Not for etcd. */
-export async function ask({ port }: Server, ...command: Command): Promise<string> {
+export async function ask({ port }: Pick<Server, 'port'>, ...command: Command): Promise<string> {
   const reply = await askResp(HOST, port, command);
   if (reply.startsWith('-')) throw new Error(`${command.join(' ')}: ${reply}`);
   return reply;
