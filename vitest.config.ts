@@ -24,6 +24,7 @@ const PROCESSES = {
  * new process. The other unit tests share a worker, and load the sources only once.
  */
 const ISOLATED = [
+  'src/embedded/clock.test.ts',
   'src/{client,memory,transfer,transport}/**/*.test.ts',
   'src/cli/{check,cluster,command-tree,compiler-flags,program,recover,status}.test.ts',
   'src/cli/apply/{change-plan,replicated}.test.ts',
