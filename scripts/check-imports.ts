@@ -34,10 +34,10 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     packages: ['preact', 'preact/hooks'],
     modules: [
       'server/console/views.ts',
-      'server/key-tree.ts',
-      'server/memory-summary.ts',
-      'server/node-name.ts',
-      'server/traffic.ts',
+      'server/reports/key-tree.ts',
+      'server/reports/memory-summary.ts',
+      'server/reports/node-name.ts',
+      'server/reports/traffic.ts',
       'server/shards/admin/status-types.ts',
       'server/commands/hints.ts',
       'server/commands/help.ts',
@@ -111,7 +111,7 @@ const CLIENT_DIRECTORY: Layer = { imports: ['time', 'common', 'embedded', 'store
  * except `server.ts` and `shards/shards.ts`, which assemble the others.
  */
 const SERVER_ORDER: readonly string[] = [
-  '. config resp sockets abandonment activity health',
+  'reports . logging config resp json sockets abandonment activity health',
   'rescue engine',
   'access tls pubsub',
   'routing locks transactions',

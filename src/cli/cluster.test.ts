@@ -1,7 +1,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { Stuck } from '../server/status.ts';
+import type { Stuck } from '../server/reports/status.ts';
 import { retry, transfer } from './cluster.ts';
 
 test('retry --json prints one object with the node and its entry', async () => {

@@ -9,7 +9,7 @@ import {
   type StuckReply,
 } from '../server/cluster/membership.ts';
 import { requestNode, errorOf, type NodeResponse, secretHeaders } from '../transport/node-request.ts';
-import { nodeNameOf } from '../server/node-name.ts';
+import { nodeNameOf } from '../server/reports/node-name.ts';
 import { describeCrash } from '../wal/crash-marker.ts';
 import { RpcError } from '../transport/rpc.ts';
 import { ADDRESS_REMEDY } from '../resp-client/address.ts';

@@ -1,7 +1,7 @@
 /** The status of the nodes and of the whole cluster, as the CLI collects it. */
 import type { StateDigest } from '../server/engine/replica-check.ts';
 import type { ClusterSummary, NodeActivity } from '../server/shards/admin/status-types.ts';
-import type { Alarm, MemberStatus, NodeStatus } from '../server/status.ts';
+import type { Alarm, MemberStatus, NodeStatus } from '../server/reports/status.ts';
 
 /** The response to `GET /v1/status`. */
 export interface StatusReply extends Omit<NodeStatus, 'alarms'>, NodeActivity {

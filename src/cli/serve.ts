@@ -7,7 +7,7 @@ import { type NodeConfig, withId } from '../server/cluster/auto-id.ts';
 import type { ConfigFile } from '../server/config/file.ts';
 import { ConfigError } from '../server/config/values.ts';
 import type { Config } from '../server/config/config.ts';
-import { newLogger } from '../server/log.ts';
+import { newLogger } from '../server/logging/log.ts';
 import { startServer } from '../server/server.ts';
 import { NodeTls } from '../server/tls/node-tls.ts';
 import { VERSION } from '../server/version.ts';

@@ -1,8 +1,8 @@
 import { type Server, createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import type { Alarm } from '../server/status.ts';
-import type { MemberStatus } from '../server/status.ts';
+import type { Alarm } from '../server/reports/status.ts';
+import type { MemberStatus } from '../server/reports/status.ts';
 import { asNodeId } from '../raft/types.ts';
 import type { NodeReport, StatusReply } from './node-report.ts';
 import { ask } from './query-nodes.ts';

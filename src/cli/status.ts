@@ -5,7 +5,7 @@ import { rejectionOf } from './cluster.ts';
 import { columns } from './columns.ts';
 import type { StateDigest } from '../server/engine/replica-check.ts';
 import { DIGEST_PATH } from '../server/cluster/membership.ts';
-import { withNodeNames } from '../server/node-name.ts';
+import { withNodeNames } from '../server/reports/node-name.ts';
 import { requestNode, secretHeaders } from '../transport/node-request.ts';
 import type { ClusterReport, NodeReport, ShardNodes, SharedAlarm, StatusReply } from './node-report.ts';
 import { queryCluster } from './query-cluster.ts';

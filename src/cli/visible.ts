@@ -4,8 +4,8 @@
  * occur only inside its strings.
  */
 import { isUtf8 } from 'node:buffer';
-import { isJournal, withPriority } from '../server/log-journal.ts';
-import { visible } from '../server/log-text.ts';
+import { isJournal, withPriority } from '../server/logging/log-journal.ts';
+import { visible } from '../server/logging/log-text.ts';
 import { quoted } from '../server/resp/quoted.ts';
 import { redact } from './redact.ts';
 

@@ -1,7 +1,7 @@
 /** The layout around the pages. The URL fragment selects the page. */
 import type { VNode } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { nodeNameOf } from '../server/node-name.ts';
+import { nodeNameOf } from '../server/reports/node-name.ts';
 import type { Session } from '../server/console/views.ts';
 import { ClientsPage } from './activity/clients.tsx';
 import { SlowLog } from './activity/slow-log.tsx';

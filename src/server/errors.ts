@@ -4,7 +4,7 @@
  * can't apply it twice.
  */
 import type { NodeId } from '../raft/types.ts';
-import type { NodeAddress, NodeStatus } from './status.ts';
+import type { NodeAddress, NodeStatus } from './reports/status.ts';
 import { limitText } from '../store/limit-errors.ts';
 import { NODE_LIMIT_ERRORS } from './limit-errors.ts';
 

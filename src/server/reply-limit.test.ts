@@ -2,7 +2,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { ReplyEncoder } from '../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../store/reply.ts';
 import { ClientMemory, type MemoryHolder } from './client-memory.ts';
-import { JsonReply } from './json-reply.ts';
+import { JsonReply } from './json/json-reply.ts';
 import { MeasuringEncoder, ReplyReservation, SHORT_REPLY_BYTES } from './reply-limit.ts';
 
 const MIB = 2 ** 20;

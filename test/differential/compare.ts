@@ -18,10 +18,7 @@ export type Value =
  * - a function: returns true if the replies are equivalent.
  */
 export type Comparison =
-  | 'unordered'
-  | 'kind'
-  | 'time'
-  | ((expected: Value, actual: Value, args: readonly string[]) => boolean);
+  'unordered' | 'kind' | 'time' | ((expected: Value, actual: Value, args: readonly string[]) => boolean);
 
 /** Reads one reply from its bytes as latin1 characters. */
 export function decode(reply: string): Value {

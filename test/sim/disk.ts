@@ -23,11 +23,7 @@ import type { Random } from './random.ts';
 
 /** A safety guard that is removed on purpose. The invariant checks must detect the resulting bug. */
 export type Mutation =
-  | 'vote-persistence'
-  | 'early-replies'
-  | 'lost-entries'
-  | 'commit-ahead'
-  | 'unconfirmed-reads';
+  'vote-persistence' | 'early-replies' | 'lost-entries' | 'commit-ahead' | 'unconfirmed-reads';
 
 export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'vote-persistence': 'the disk forgets whom the node voted for',

@@ -13,7 +13,7 @@ import { encodeCommand } from '../../formats/encode-command.ts';
 import { utf8Of } from '../../formats/text.ts';
 import { nameOf } from '../../resp-client/address.ts';
 import type { HostPort } from '../../server/addresses.ts';
-import { portFor } from '../../server/status.ts';
+import { portFor } from '../../server/reports/status.ts';
 import { handshakeWith } from '../../server/tls/client.ts';
 import type { StatusReply } from '../node-report.ts';
 import type { Statuses } from './live-cluster.ts';

@@ -2,7 +2,7 @@
 import { evictsKeys } from '../../server/cluster/declarations.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { ALARM_KINDS } from '../../server/health/alarms.ts';
-import type { Alarm } from '../../server/status.ts';
+import type { Alarm } from '../../server/reports/status.ts';
 import type { Access } from './client-access.ts';
 import type { Statuses } from './live-cluster.ts';
 

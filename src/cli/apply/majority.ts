@@ -1,6 +1,6 @@
 /** The order in which nodes are installed, and when one may stop. */
 import type { ClusterView } from '../../server/engine/status-view.ts';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import type { SurveyedNode } from './survey.ts';
 
 /** Nodes that are down come first, because they add to the majority. New nodes need one to join. */

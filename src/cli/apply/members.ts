@@ -1,7 +1,7 @@
 /** Brings the cluster's list of members in line with the folder. New nodes join by themselves. */
 import { CommandError } from '../../common/command-error.ts';
 import { MEMBERS_PATH } from '../../server/cluster/membership.ts';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { say } from '../visible.ts';
 import { type Facts, isReplaced, labelOf, questionOnVoter, surplusVoters } from './change-plan.ts';
 import type { Consent } from './consent.ts';

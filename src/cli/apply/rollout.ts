@@ -2,7 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../../common/command-error.ts';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { valueIn } from '../init/directives.ts';
 import { digestOf, type NodeFiles } from '../init/generate.ts';
 import { say } from '../visible.ts';

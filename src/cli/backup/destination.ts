@@ -5,7 +5,7 @@ import type { restoreInto } from '../../backup/restore.ts';
 import { CommandError } from '../../common/command-error.ts';
 import { type Address, connectTo, nameOf } from '../../resp-client/address.ts';
 import { hostOf, httpUrlOf, portOf } from '../../server/addresses.ts';
-import { freshId } from '../../server/node-name.ts';
+import { freshId } from '../../server/reports/node-name.ts';
 import { SETTINGS, variableOf } from '../../server/config/config.ts';
 import { readOne } from '../../server/config/read.ts';
 import { CLAIM_FILE } from '../../wal/identity.ts';

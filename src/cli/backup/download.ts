@@ -17,7 +17,7 @@ import { coverOf, SHARDS_FILE } from '../../backup/shard-part.ts';
 import { orDiscard } from '../../files/export.ts';
 import { downloadFrom, errorOf, probeNode, secretHeaders } from '../../transport/node-request.ts';
 import type { ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
-import type { NodeStatus } from '../../server/status.ts';
+import type { NodeStatus } from '../../server/reports/status.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import { ADDRESS_REMEDY } from '../../resp-client/address.ts';
 import type { ClusterTarget } from '../cluster.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { logText } from '../../server/log-text.ts';
+import { logText } from '../../server/logging/log-text.ts';
 import { readTimestamp } from './timestamp.ts';
 
 test.each(['2026-03-01T14:30:00Z', '2026-03-01 15:30+01:00', '2026-03-01 09:30:00.000123 -0500'])(

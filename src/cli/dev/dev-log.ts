@@ -2,7 +2,7 @@
  * The combined log of `kvorum dev`. While the whole cluster starts or stops, it is normal that nodes can't
  * reach each other, so only errors are shown.
  */
-import { type LogRecord, logText } from '../../server/log-text.ts';
+import { type LogRecord, logText } from '../../server/logging/log-text.ts';
 
 export const INFO = 30;
 export const ERROR = 50;

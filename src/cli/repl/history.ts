@@ -6,7 +6,7 @@
 import { appendFileSync, chmodSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { isSecret } from '../../server/secrets.ts';
+import { isSecret } from '../../server/activity/secrets.ts';
 
 /** Number of lines that are loaded. The file is truncated to these when a session starts. */
 export const HISTORY_LINES_MAX = 1000;

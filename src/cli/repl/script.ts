@@ -6,7 +6,7 @@
  * An error inside the reply to EXEC stays on stdout. A line with an unclosed quote is an error and does not
  * consume the rest of the script, whereas at the prompt it continues on the next line.
  */
-import type { Json } from '../../server/json-reply.ts';
+import type { Json } from '../../server/json/json-reply.ts';
 import { CommandError } from '../../common/command-error.ts';
 import type { Reply } from '../../resp-client/reply.ts';
 import { json } from './show.ts';

@@ -2,7 +2,7 @@
  * Formats replies as redis-cli 7.0 does. Output to pipes always has the RESP2 layout, one element per line,
  * whichever protocol the connection uses.
  */
-import { type Json, JsonReply } from '../../server/json-reply.ts';
+import { type Json, JsonReply } from '../../server/json/json-reply.ts';
 import { quoted } from '../../server/resp/quoted.ts';
 import { visibleBytes } from '../visible.ts';
 import type { Reply } from '../../resp-client/reply.ts';

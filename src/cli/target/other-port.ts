@@ -8,7 +8,7 @@ import { utf8Of } from '../../formats/text.ts';
 import { httpUrlOf, isLoopback, PORT_MAX } from '../../server/addresses.ts';
 import { nodeName } from '../../server/commands/cluster-map.ts';
 import { HTTP_PORT_OFFSET } from '../../server/config/config.ts';
-import { portFor } from '../../server/status.ts';
+import { portFor } from '../../server/reports/status.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import {
   type Address,

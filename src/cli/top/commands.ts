@@ -1,6 +1,6 @@
 /** Defines `kvorum top`. */
 import { Command } from 'commander';
-import { TRAFFIC_ROWS_MAX } from '../../server/traffic.ts';
+import { TRAFFIC_ROWS_MAX } from '../../server/reports/traffic.ts';
 import { jsonOption } from '../options.ts';
 import { databaseOption, readInteger } from '../shell/commands.ts';
 import { withTargetOptions } from '../target/options.ts';

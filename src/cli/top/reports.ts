@@ -1,11 +1,11 @@
 /** The reports of `kvorum top`. They use the same routes as the console. */
 import type { Views } from '../../server/console/views.ts';
 import { sizeOf } from '../../server/health/alarms.ts';
-import { jsonText } from '../../server/json-reply.ts';
-import { ALL_SEPARATORS, scanRanges } from '../../server/key-tree.ts';
-import { MemorySums, type MemoryUse } from '../../server/memory-summary.ts';
-import type { Tally } from '../../server/ranking.ts';
-import { sumOfTraffic, type Traffic, type TrafficClient, TRAFFIC_MS } from '../../server/traffic.ts';
+import { jsonText } from '../../server/json/json-reply.ts';
+import { ALL_SEPARATORS, scanRanges } from '../../server/reports/key-tree.ts';
+import { MemorySums, type MemoryUse } from '../../server/reports/memory-summary.ts';
+import type { Tally } from '../../server/reports/ranking.ts';
+import { sumOfTraffic, type Traffic, type TrafficClient, TRAFFIC_MS } from '../../server/reports/traffic.ts';
 import { columns } from '../columns.ts';
 import { requestApi } from '../shell/api-request.ts';
 import type { ClientFlags } from '../shell/flags.ts';

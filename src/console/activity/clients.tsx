@@ -1,7 +1,7 @@
 /** The connections to the client ports of all nodes. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import {
   CLIENT_FILTER_BYTES_MAX,
   CLIENT_ORDERS,

@@ -4,7 +4,7 @@
  */
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { command, view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { duration, localTime } from '../base/format.ts';

@@ -1,6 +1,6 @@
 /** The clients, commands and keys with the most requests, in the whole cluster. */
 import type { ComponentChildren, VNode } from 'preact';
-import type { Traffic, TrafficClient } from '../../server/traffic.ts';
+import type { Traffic, TrafficClient } from '../../server/reports/traffic.ts';
 import { view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { rate, size } from '../base/format.ts';

@@ -1,6 +1,6 @@
 /** The whole cluster: totals, the slot map, each shard, transactions and slot migrations. */
 import type { VNode } from 'preact';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import type { Session, ShardsView, ShardView } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { count, counted, duration, localTime, rate, size, slotRanges } from '../base/format.ts';

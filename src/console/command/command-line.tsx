@@ -7,7 +7,7 @@
  */
 import type { VNode } from 'preact';
 import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { nodeNameOf } from '../../server/node-name.ts';
+import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { helpOn } from '../../server/commands/help.ts';
 import { Hints } from '../../server/commands/hints.ts';
 import type { Session } from '../../server/console/views.ts';

@@ -8,7 +8,7 @@
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
-import { ALL_SEPARATORS } from '../../server/key-tree.ts';
+import { ALL_SEPARATORS } from '../../server/reports/key-tree.ts';
 import { selected } from '../base/api.ts';
 import { changeParams, LINKED_BYTES_MAX, linkTo, type Params } from '../base/route.ts';
 import { Confirm } from '../parts/dialog.tsx';

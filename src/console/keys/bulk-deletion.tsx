@@ -6,7 +6,7 @@
  */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { DELETED_KEYS_MAX, type KeyVersion } from '../../server/key-tree.ts';
+import { DELETED_KEYS_MAX, type KeyVersion } from '../../server/reports/key-tree.ts';
 import { view } from '../base/api.ts';
 import { shown, shownKey } from '../base/bytes.ts';
 import { count, counted } from '../base/format.ts';

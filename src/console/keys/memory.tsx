@@ -2,8 +2,8 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
-import { ALL_SEPARATORS, ROW_NAME_BYTES_MAX } from '../../server/key-tree.ts';
-import { MemorySums, type MemoryUse } from '../../server/memory-summary.ts';
+import { ALL_SEPARATORS, ROW_NAME_BYTES_MAX } from '../../server/reports/key-tree.ts';
+import { MemorySums, type MemoryUse } from '../../server/reports/memory-summary.ts';
 import { selected } from '../base/api.ts';
 import { count, counted, size } from '../base/format.ts';
 import { changeParams, linkTo, type Params } from '../base/route.ts';

@@ -1,6 +1,6 @@
 /** Scans the keys of all shards, one range of buckets after the other: see the server's `key-tree.ts`. */
 import type { Views } from '../../server/console/views.ts';
-import { type KeyFilter, type KeyRow, scanRanges } from '../../server/key-tree.ts';
+import { type KeyFilter, type KeyRow, scanRanges } from '../../server/reports/key-tree.ts';
 import { ApiError, view } from '../base/api.ts';
 
 /** What the user is looking for, and where. */

@@ -11,7 +11,7 @@ import {
   RANGE_MS,
   subfolderOf,
   type TreeRow,
-} from '../../server/key-tree.ts';
+} from '../../server/reports/key-tree.ts';
 import { shownKey } from '../base/bytes.ts';
 import { counted, duration, size } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';

@@ -7,7 +7,7 @@ import {
   DenialLogger,
 } from './denial-logger.ts';
 import { ManualClock } from '../testing/clock.ts';
-import { LOG_EVERY_MS } from '../log-throttle.ts';
+import { LOG_EVERY_MS } from '../logging/log-throttle.ts';
 
 let clock: ManualClock;
 let denialLogger: DenialLogger;

@@ -7,7 +7,7 @@
  */
 import { LruTable } from '../../store/base/lru-table.ts';
 import type { Clock } from '../clock.ts';
-import { LogThrottle } from '../log-throttle.ts';
+import { LogThrottle } from '../logging/log-throttle.ts';
 
 /** Number of wrong passwords per address that are replied to without delay. */
 export const UNDELAYED_FAILURES = 10;

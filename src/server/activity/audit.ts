@@ -11,10 +11,10 @@
  */
 import type { Logger } from 'pino';
 import type { AuditKind, CommandSpec } from '../../store/command.ts';
-import { logAt } from '../line-time.ts';
-import { AUDIT_TOPIC } from '../log-text.ts';
+import { logAt } from '../logging/line-time.ts';
+import { AUDIT_TOPIC } from '../logging/log-text.ts';
 import { quoted } from '../resp/quoted.ts';
-import { isSecret, REDACTED } from '../secrets.ts';
+import { isSecret, REDACTED } from './secrets.ts';
 import type { Caller } from './stalls.ts';
 
 /** Bytes of arguments that a line shows. */

@@ -3,7 +3,7 @@ import type { CommandSpec } from '../../store/command.ts';
 import { contains, type Ranges } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import type { Clock } from '../clock.ts';
-import { Ranking } from '../ranking.ts';
+import { Ranking } from '../reports/ranking.ts';
 import { keptName, requestBytes, sampledKeys } from './sampled-call.ts';
 
 export interface HotKeyOptions {

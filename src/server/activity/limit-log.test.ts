@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { busy, diskFull } from '../errors.ts';
 import { judgeLimits } from '../health/recent-limits.ts';
-import { LOG_EVERY_MS } from '../log-throttle.ts';
+import { LOG_EVERY_MS } from '../logging/log-throttle.ts';
 import { ManualClock } from '../testing/clock.ts';
 import { LimitLog, RECENT_MS } from './limit-log.ts';
 

@@ -7,7 +7,7 @@
  * of a proxy's client (without naming the client), and `watch_history`, because that EXEC has no error reply.
  */
 import type { Clock } from '../clock.ts';
-import { LogThrottle } from '../log-throttle.ts';
+import { LogThrottle } from '../logging/log-throttle.ts';
 import { startOf } from '../resp/start-of.ts';
 import { LIMIT_CAUSES, type LimitCause, type LimitHit, limitOf, LIMITS } from './limits.ts';
 import type { Caller } from './stalls.ts';

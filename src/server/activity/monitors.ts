@@ -8,7 +8,7 @@ import { heapBytes } from '../../memory/heap.ts';
 import type { CommandSpec } from '../../store/command.ts';
 import type { Push } from '../resp/push.ts';
 import { quoted } from '../resp/quoted.ts';
-import { isSecret, REDACTED } from '../secrets.ts';
+import { isSecret, REDACTED } from './secrets.ts';
 
 /** Bytes of arguments that a line shows. Quoting takes many times as much memory. */
 const SHOWN_BYTES_MAX: number = Math.floor(heapBytes() / 512);

@@ -1,6 +1,6 @@
 /** SLOWLOG: commands that ran for longer than `slowlog-log-slower-than`, with their arguments. */
 import { heapBytes } from '../../memory/heap.ts';
-import { isSecret, REDACTED } from '../secrets.ts';
+import { isSecret, REDACTED } from './secrets.ts';
 import { startOf } from '../resp/start-of.ts';
 
 /** Arguments that are kept of a command, and bytes that are kept of an argument, as in Redis. */

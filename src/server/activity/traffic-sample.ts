@@ -7,8 +7,8 @@
  * bytes.
  */
 import type { CommandSpec } from '../../store/command.ts';
-import { Ranking } from '../ranking.ts';
-import { sumOfTraffic, type Traffic, type TrafficClient, type TrafficKey } from '../traffic.ts';
+import { Ranking } from '../reports/ranking.ts';
+import { sumOfTraffic, type Traffic, type TrafficClient, type TrafficKey } from '../reports/traffic.ts';
 import { keptName, requestBytes, sampledKeys } from './sampled-call.ts';
 import type { Caller } from './stalls.ts';
 

@@ -10,7 +10,7 @@ import {
 import { permissionNeededFor } from '../access/permission.ts';
 import { type Caller, checkPermissions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
-import type { Json } from '../json-reply.ts';
+import type { Json } from '../json/json-reply.ts';
 import { show, submitTransaction } from '../http/submission.ts';
 import { awaitVersion } from '../health/upgrade.ts';
 import { limitParts } from '../../store/limit-errors.ts';

@@ -5,8 +5,8 @@ import { callOf } from '../../store/table.ts';
 import { type Caller, checkPermissions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import { show, submitCommand } from '../http/submission.ts';
-import type { Json } from '../json-reply.ts';
-import type { Schema } from '../validation.ts';
+import type { Json } from '../json/json-reply.ts';
+import type { Schema } from '../json/validation.ts';
 import { requireVersion } from './conditional.ts';
 
 const ID = { type: 'integer', minimum: 1, maximum: Number.MAX_SAFE_INTEGER };

@@ -12,7 +12,7 @@ import { HttpError, invalidRequest } from '../http/errors.ts';
 import { idempotencyKeyOf } from '../http/idempotency.ts';
 import { show, submitCommand } from '../http/submission.ts';
 import type { ListItem, PagePart } from '../shards/key-rpc.ts';
-import { strictObject } from '../validation.ts';
+import { strictObject } from '../json/validation.ts';
 import { requireVersion } from './conditional.ts';
 import { partOfPage } from './list.ts';
 import { KeyOwners } from './owners.ts';

@@ -22,8 +22,8 @@ import {
   subfolderOf,
   type TreePart,
   type TreeQuery,
-} from '../key-tree.ts';
-import { Ranking } from '../ranking.ts';
+} from '../reports/key-tree.ts';
+import { Ranking } from '../reports/ranking.ts';
 import type { KeyRpcRequest, ShardResult } from '../shards/key-rpc.ts';
 import type { ShardNode } from '../shards/node.ts';
 import { limitParts } from '../../store/limit-errors.ts';

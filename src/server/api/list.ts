@@ -17,7 +17,7 @@ import { eventIdOf, joinedEventId } from '../watch/event-id.ts';
 import type { Wanted } from '../watch/key-order.ts';
 import { ResponseChunk, shownOf } from '../watch/response-chunk.ts';
 import type { Keys } from '../watch/watcher.ts';
-import { strictObject } from '../validation.ts';
+import { strictObject } from '../json/validation.ts';
 import { cursorBetween, cursorGone, findKeyOfCursor } from './cursor.ts';
 import { KeyOwners } from './owners.ts';
 import { mayRead, requireReadableStore, requirePermission, type Route, withHeadRoutes } from './route.ts';

@@ -17,7 +17,7 @@ import { Router } from '../routing/router.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { requestOf } from '../testing/requests.ts';
 import { until } from '../testing/until.ts';
-import { LAZY_SCHEMAS } from '../validation.ts';
+import { LAZY_SCHEMAS } from '../json/validation.ts';
 import { Api } from './api.ts';
 import { hideKey } from './url.ts';
 import { LimitLog } from '../activity/limit-log.ts';

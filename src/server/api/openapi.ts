@@ -3,7 +3,7 @@
  * would slow down every start, so they are loaded into a separate fastify instance on the first request.
  */
 import fastify, { type FastifyInstance, type FastifySchema, type RouteOptions } from 'fastify';
-import { LAZY_SCHEMAS } from '../validation.ts';
+import { LAZY_SCHEMAS } from '../json/validation.ts';
 import { VERSION } from '../version.ts';
 import { COMMAND, DATABASE, having, IDEMPOTENCY, OF_WRITES, PROBLEM, problems, text } from './schemas.ts';
 

@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Condition } from '../../store/commands/conditions.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
-import type { Schema } from '../validation.ts';
+import type { Schema } from '../json/validation.ts';
 import { text } from './schemas.ts';
 
 const TAG = /(W\/)?"([^"]*)"/g;

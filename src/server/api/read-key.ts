@@ -10,14 +10,14 @@ import { forkOf, isString, type PlainString, plainOf, typeOf } from '../../store
 import { BUFFERED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { addressOf, type Caller, checkPermissions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
-import { JsonReply } from '../json-reply.ts';
+import { JsonReply } from '../json/json-reply.ts';
 import { SLICE_BYTES, takeOver } from '../http/long-responses.ts';
 import { resultOf, show } from '../http/submission.ts';
 import { ReplyReservation } from '../reply-limit.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { KeyMetadata, KeyRpcRequest } from '../shards/key-rpc.ts';
 import { NO_BYTES } from '../shards/rpc.ts';
-import { strictObject } from '../validation.ts';
+import { strictObject } from '../json/validation.ts';
 import { KeyOwners } from './owners.ts';
 import { ETAG, etagOf, fails, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
 import {

@@ -3,7 +3,7 @@ import { KEY_BYTES_MAX } from '../../store/replicated/exactly-once.ts';
 import { PROBLEM_TYPE } from '../http/errors.ts';
 import { SINCE_PATTERN } from '../http/idempotency.ts';
 import { DATABASES_MAX } from '../../store/entry-format.ts';
-import { strictObject, type Schema } from '../validation.ts';
+import { strictObject, type Schema } from '../json/validation.ts';
 
 type Fields = Readonly<Record<string, Schema>>;
 

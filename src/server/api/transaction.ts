@@ -6,7 +6,7 @@ import { resolve } from '../commands/table.ts';
 import { type Caller, checkSelect, rejectHttpRequest } from '../http/admission.ts';
 import { invalidRequest } from '../http/errors.ts';
 import { bytesFrom } from '../http/json-bytes.ts';
-import { strictObject, type Schema } from '../validation.ts';
+import { strictObject, type Schema } from '../json/validation.ts';
 import { type Conditional, runConditional } from './conditional.ts';
 import { TOKEN } from './coordination.ts';
 import type { Route } from './route.ts';

@@ -7,7 +7,7 @@ import { parse } from 'node:querystring';
 import type { FastifyRequest } from 'fastify';
 import { copyOf } from '../../store/base/latin1.ts';
 import { invalidRequest } from '../http/errors.ts';
-import type { Schema } from '../validation.ts';
+import type { Schema } from '../json/validation.ts';
 
 const KEY_URL = /^(?:https?:\/\/[^/]*)?\/v1\/(kv|locks)\/([^?]*)/;
 

@@ -6,7 +6,7 @@ import { takeOver } from '../http/long-responses.ts';
 import { isEventId, logPositionOf, NO_POSITION } from '../watch/event-id.ts';
 import { MERGED_WATCHERS_MAX, WATCHERS_MAX } from '../watch/streams.ts';
 import { Watcher } from '../watch/watcher.ts';
-import { strictObject } from '../validation.ts';
+import { strictObject } from '../json/validation.ts';
 import { MergedWatcher } from './merged-watcher.ts';
 import { KeyOwners } from './owners.ts';
 import { mayRead, requireReadableStore, requirePermission, reserveMemory, type Route } from './route.ts';

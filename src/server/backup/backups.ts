@@ -17,7 +17,7 @@ import { routeInternal, type Router } from '../routing/router.ts';
 import type { RemoteShards } from '../shards/map/remote-shards.ts';
 import { orNull } from '../shards/node.ts';
 import type { ShardReport } from '../shards/rpc.ts';
-import type { BackupStatus } from '../status.ts';
+import type { BackupStatus } from '../reports/status.ts';
 import { ConfigError } from '../config/values.ts';
 import { Copies } from './copies.ts';
 import type { ArchiveSpace, Retention } from './retention.ts';

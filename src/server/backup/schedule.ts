@@ -34,7 +34,7 @@ import type { Config } from '../config/config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import type { Notes } from '../health/notes.ts';
-import type { BackupStatus } from '../status.ts';
+import type { BackupStatus } from '../reports/status.ts';
 import { Completeness, type Observation } from './completeness.ts';
 import { type Copies, type Copy, CopyRejected } from './copies.ts';
 import { compareHistory } from './history.ts';

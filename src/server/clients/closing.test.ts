@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { DRAIN_STALL_MS } from '../drain.ts';
+import { DRAIN_STALL_MS } from '../sockets/drain.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import { applyEntry } from '../testing/requests.ts';

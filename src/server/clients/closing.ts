@@ -10,7 +10,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../clock.ts';
-import { drain } from '../drain.ts';
+import { drain } from '../sockets/drain.ts';
 import { LEADER_CHECK_MS } from '../engine/engine.ts';
 import { awaitReadRound } from '../engine/read-round.ts';
 import type { Connection } from './connection.ts';

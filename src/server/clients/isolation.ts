@@ -4,7 +4,7 @@
  * disconnects them. It does the same with the clients of another shard that this node cannot reach.
  */
 import type { Shards } from '../shards/shards.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus } from '../reports/status.ts';
 import type { Connection } from './connection.ts';
 import { isKeyOfShard, listensToShard } from './shard-channels.ts';
 

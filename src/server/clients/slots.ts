@@ -12,7 +12,7 @@ import type { Request } from '../engine/request.ts';
 import { moved } from '../errors.ts';
 import { crossSlotError } from '../shards/cross-slot.ts';
 import { unsupportedAtProxy } from '../shards/unsupported.ts';
-import { portFor } from '../status.ts';
+import { portFor } from '../reports/status.ts';
 import { crossSlotRejection, splitRejection } from '../transactions/planner.ts';
 import type { ConnectionCore } from './connection-core.ts';
 

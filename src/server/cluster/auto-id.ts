@@ -18,7 +18,7 @@ import { nodeStorage } from '../../wal/node-storage.ts';
 import type { Config } from '../config/config.ts';
 import { isAutoId } from '../config/checks.ts';
 import type { ConfigFile } from '../config/file.ts';
-import { freshId } from '../node-name.ts';
+import { freshId } from '../reports/node-name.ts';
 import type { Declarations } from './declarations.ts';
 
 /** A configuration whose `id` is the node's actual id, never `auto`. */

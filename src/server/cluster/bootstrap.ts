@@ -46,7 +46,7 @@ import {
 import { type Guard, REJECTIONS } from '../../transport/identity.ts';
 import { errorOf, tryRequestNode } from '../../transport/node-request.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 
 /** Delay between two polling rounds. */
 const ROUND_MS = 100;

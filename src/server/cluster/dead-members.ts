@@ -8,7 +8,7 @@ import { A_NODE } from '../activity/audit.ts';
 import type { Config } from '../config/config.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { ClusterView } from '../engine/status-view.ts';
-import type { MemberStatus } from '../status.ts';
+import type { MemberStatus } from '../reports/status.ts';
 
 /** How often {@link DeadMembers.check} must be called. */
 export const DEAD_CHECK_MS = 500;

@@ -13,7 +13,7 @@ import { readOne } from '../config/read.ts';
 import { readSecretFile } from '../config/secret-text.ts';
 import { ConfigError } from '../config/values.ts';
 import type { Engine } from '../engine/engine.ts';
-import type { FileStatus } from '../status.ts';
+import type { FileStatus } from '../reports/status.ts';
 import type { NodeConfig } from './auto-id.ts';
 import { Declarations, fingerprintOf } from './declarations.ts';
 

@@ -13,19 +13,19 @@ import {
   type MembershipRejection,
 } from '../../raft/types.ts';
 import { Guard } from '../../transport/identity.ts';
-import type { MembershipOutcome } from '../membership-outcome.ts';
+import type { MembershipOutcome } from '../reports/membership-outcome.ts';
 import { addAbilitiesRoute } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
 import { REPLIED } from '../engine/outcome.ts';
 import type { StateDigest } from '../engine/replica-check.ts';
 import type { Lane, Request } from '../engine/request.ts';
 import type { ClusterView } from '../engine/status-view.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus } from '../reports/status.ts';
 import { addErrorHandlers } from '../http/errors.ts';
 import { announce, Joining } from './joining.ts';
 import { addMembershipRoutes, STRICT } from './membership.ts';
 import { requestNode, errorOf, type NodeResponse } from '../../transport/node-request.ts';
-import type { Upgrade } from '../status.ts';
+import type { Upgrade } from '../reports/status.ts';
 
 const member = (id: string): Member => ({
   id: asNodeId(id),

@@ -37,15 +37,15 @@ import {
   type NodeId,
 } from '../../raft/types.ts';
 import { type Guard, REJECTIONS } from '../../transport/identity.ts';
-import type { MembershipOutcome } from '../membership-outcome.ts';
-import { idsNamed } from '../node-name.ts';
-import { isLimitError, LAZY_SCHEMAS, strictObject } from '../validation.ts';
+import type { MembershipOutcome } from '../reports/membership-outcome.ts';
+import { idsNamed } from '../reports/node-name.ts';
+import { isLimitError, LAZY_SCHEMAS, strictObject } from '../json/validation.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { abilitiesAt, missingCapability } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
 import { awaitReadRound } from '../engine/read-round.ts';
 import type { ClusterView } from '../engine/status-view.ts';
-import type { NodeStatus, Stuck } from '../status.ts';
+import type { NodeStatus, Stuck } from '../reports/status.ts';
 import { ID_PATTERN } from './bootstrap.ts';
 import { probeNode, type NodeResponse, tryRequestNode } from '../../transport/node-request.ts';
 import { awaitVersion, describeUpgrade } from '../health/upgrade.ts';

@@ -6,7 +6,7 @@ import { slotsOf } from '../../store/slots/slot-map.ts';
 import { FIRST_SHARD } from '../../store/slots/state.ts';
 import { clusterDown, ERRORS, errorText } from '../errors.ts';
 import type { ShardView } from '../shards/rpc.ts';
-import { type MemberStatus, portFor } from '../status.ts';
+import { type MemberStatus, portFor } from '../reports/status.ts';
 import type { ClientConnection } from './context.ts';
 
 /** A node as clients can reach it. */

@@ -7,7 +7,7 @@ import { ALL_SLOTS, contains, joined, type Ranges } from '../../store/slots/rang
 import { SLOTS } from '../../store/slots/slot.ts';
 import type { HotKeyOptions, HotKeys } from '../activity/hot-keys.ts';
 import { maySeeName } from '../activity/sampled-call.ts';
-import type { Ranking } from '../ranking.ts';
+import type { Ranking } from '../reports/ranking.ts';
 import { container, withDefaults } from './container.ts';
 import type { ClientConnection, LocalCommand, PortContext } from './context.ts';
 import { type ReplyFields, type ReplyValue, writeValue } from './reply-value.ts';

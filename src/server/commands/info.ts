@@ -4,7 +4,7 @@ import { ONE_NODE } from '../../store/commands/rows.ts';
 import { countOf } from '../../store/slots/ranges.ts';
 import type { DeniedRequest } from '../access/acl-log.ts';
 import { lockStatistics } from '../locks/lock-statistics.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus } from '../reports/status.ts';
 import type { LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';
 import { nodeName } from './cluster-map.ts';

@@ -4,7 +4,7 @@ import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import { NOTHING } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { CLUSTER_DISABLED } from '../hidden-cluster.ts';
-import { portFor } from '../status.ts';
+import { portFor } from '../reports/status.ts';
 import type { LocalCommand, ClientConnection, PortContext, ReplicaRequest } from './context.ts';
 import { localCommands } from './container.ts';
 import { writeValue } from './reply-value.ts';

@@ -8,7 +8,7 @@ import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import type { FastifyInstance } from 'fastify';
 import { IS_BUILD, packageFile } from '../package-files.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 
 const BUNDLE_MS_MAX = 60_000;
 /** A failure is cached for this long, so that requests can't keep a bundler running. */

@@ -13,10 +13,10 @@ import {
   type KeyVersion,
   OPEN_FOLDERS_MAX,
   ROW_NAME_BYTES_MAX,
-} from '../key-tree.ts';
+} from '../reports/key-tree.ts';
 import type { KeyRpcResponse } from '../shards/key-rpc.ts';
 import { ShardError } from '../shards/node.ts';
-import { type Schema, strictObject } from '../validation.ts';
+import { type Schema, strictObject } from '../json/validation.ts';
 import type { Views } from './views.ts';
 
 const BYTE_STRING = { type: 'string', not: { type: 'string', pattern: '[^\\x00-\\xff]' } };

@@ -2,7 +2,7 @@
 import { rejectionOf } from '../../store/errors.ts';
 import type { ClientConnection, PortContext } from '../commands/context.ts';
 import { resolve } from '../commands/table.ts';
-import { JsonReply } from '../json-reply.ts';
+import { JsonReply } from '../json/json-reply.ts';
 
 /** These commands reply synchronously, and use only the connection fields in {@link Caller}. */
 export const LOCAL_COMMANDS: readonly string[] = [

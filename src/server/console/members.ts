@@ -5,8 +5,8 @@
 import { once } from 'node:events';
 import type { NodeId } from '../../raft/types.ts';
 import { probeNode } from '../../transport/node-request.ts';
-import type { MemberStatus, NodeStatus } from '../status.ts';
-import { TRAFFIC_MS } from '../traffic.ts';
+import type { MemberStatus, NodeStatus } from '../reports/status.ts';
+import { TRAFFIC_MS } from '../reports/traffic.ts';
 import { SeenSamples } from './seen-samples.ts';
 import type { Collected, NodeReport, Overview, Reports } from './views.ts';
 

@@ -9,8 +9,8 @@ import { authorizedDriver, type MembershipOptions, URL_SCHEMA } from '../cluster
 import { errorOf, tryRequestNode } from '../../transport/node-request.ts';
 import { fromNamedPage } from '../http/browser-guard.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { fail } from '../http-failure.ts';
-import { strictObject } from '../validation.ts';
+import { fail } from '../json/http-failure.ts';
+import { strictObject } from '../json/validation.ts';
 
 const RESPONSE_MS_MAX = 5000;
 

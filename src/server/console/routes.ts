@@ -22,7 +22,7 @@ import {
 import { HttpError } from '../http/errors.ts';
 import type { Turns } from '../http/turns.ts';
 import type { Shards } from '../shards/shards.ts';
-import { strictObject, type Schema } from '../validation.ts';
+import { strictObject, type Schema } from '../json/validation.ts';
 import {
   DELETE_FIELDS,
   deleteUnchanged,

@@ -5,7 +5,7 @@ import type { Shards } from '../shards/shards.ts';
 import { statusOf } from '../shards/admin/status.ts';
 import type { NodeActivity, ShardStatus } from '../shards/admin/status-types.ts';
 import { summaryOf } from '../shards/admin/summary.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus } from '../reports/status.ts';
 import type { ShardsView } from './views.ts';
 
 export async function shardsView(own: Shards): Promise<ShardsView> {

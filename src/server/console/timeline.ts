@@ -1,5 +1,5 @@
 /** The latest events of this node, taken from its log lines. */
-import { AUDIT_TOPIC, type LogRecord } from '../log-text.ts';
+import { AUDIT_TOPIC, type LogRecord } from '../logging/log-text.ts';
 import type { TimelineEvent } from './views.ts';
 import { LIMIT_TOPIC } from '../activity/limit-log.ts';
 

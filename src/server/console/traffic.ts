@@ -5,7 +5,7 @@ import { TrafficSample } from '../activity/traffic-sample.ts';
 import type { PortContext } from '../commands/context.ts';
 import { orNull } from '../shards/node.ts';
 import type { Shards } from '../shards/shards.ts';
-import { NO_TRAFFIC, sumOfTraffic, type Traffic, TRAFFIC_MS } from '../traffic.ts';
+import { NO_TRAFFIC, sumOfTraffic, type Traffic, TRAFFIC_MS } from '../reports/traffic.ts';
 import type { MemberReports } from './members.ts';
 
 /** Longer than a shard waits for its members. */

@@ -4,9 +4,9 @@
  * send each other {@link Reports}: fields may be added, but not changed.
  */
 import type { Described } from '../commands/hints.ts';
-import type { MemoryPart, NamesPart, TreePart } from '../key-tree.ts';
+import type { MemoryPart, NamesPart, TreePart } from '../reports/key-tree.ts';
 import type { ClusterSummary, ShardSummary } from '../shards/admin/status-types.ts';
-import type { Traffic } from '../traffic.ts';
+import type { Traffic } from '../reports/traffic.ts';
 
 export interface Views {
   readonly session: Session;

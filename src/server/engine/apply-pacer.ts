@@ -18,8 +18,7 @@ const ANNOUNCEMENT_MS = 1;
 const HOLD_POLL_MS = 1;
 
 export type PacingEvent =
-  | { readonly type: 'applyMore' }
-  | { readonly type: 'applyPaused'; readonly entryMs: number };
+  { readonly type: 'applyMore' } | { readonly type: 'applyPaused'; readonly entryMs: number };
 
 export class ApplyPacer {
   /** Returns whether the next entry has to wait for a backup: see `backup/copies.ts`. */

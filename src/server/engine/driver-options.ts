@@ -6,7 +6,7 @@ import type { Transport } from '../../transport/transport.ts';
 import type { MembersOptions } from '../health/members.ts';
 import type { ClusterVersionOptions } from '../health/upgrade.ts';
 import type { CrashHistory } from '../rescue/rescue.ts';
-import type { FileStatus, NodeStatus, TlsStatus } from '../status.ts';
+import type { FileStatus, NodeStatus, TlsStatus } from '../reports/status.ts';
 import type { ReplicaCheckOptions } from './replica-check.ts';
 import type { SnapshotterOptions } from './snapshotter.ts';
 

@@ -6,7 +6,7 @@
 import type { NodeId } from '../../raft/types.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
-import type { NodeAddress, NodeStatus, Replication, SnapshotStatus } from '../status.ts';
+import type { NodeAddress, NodeStatus, Replication, SnapshotStatus } from '../reports/status.ts';
 import type { Freshness } from './apply-lag.ts';
 import type { BlockedClients } from './blocking/blocked-clients.ts';
 import type { CommitNotice } from './reply-position.ts';

@@ -1,6 +1,6 @@
 /** Changes of leadership, membership and version that were requested here and are not decided yet. */
 import { FORMAT_MAX } from '../../store/entry-format.ts';
-import type { MembershipOutcome } from '../membership-outcome.ts';
+import type { MembershipOutcome } from '../reports/membership-outcome.ts';
 import type { Engine } from './engine.ts';
 import { submitNoop } from './read-round.ts';
 

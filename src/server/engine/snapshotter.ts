@@ -12,7 +12,7 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { CorruptError, type SnapshotId, type Wal, WalError } from '../../wal/wal.ts';
 import type { Clock } from '../clock.ts';
-import type { SnapshotStatus } from '../status.ts';
+import type { SnapshotStatus } from '../reports/status.ts';
 import type { Reservation, SpaceBudget } from '../../wal/space-budget.ts';
 import { assertDataFits } from './too-much-data.ts';
 import type { NodeCapacity } from '../../memory/node-capacity.ts';

@@ -17,7 +17,7 @@ import type { PreferredLeader } from '../health/preferred-leader.ts';
 import { differenceBetween, needsGivenPassword, type NodeSettings } from '../health/shared-settings.ts';
 import { TransferHealth } from '../health/transfer.ts';
 import type { ClusterVersion } from '../health/upgrade.ts';
-import type { Alarm, MemberStatus, NodeAddress, NodeStatus, Replication, Stuck } from '../status.ts';
+import type { Alarm, MemberStatus, NodeAddress, NodeStatus, Replication, Stuck } from '../reports/status.ts';
 import { type ApplyLag, freshnessOf } from './apply-lag.ts';
 import type { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';

@@ -1,6 +1,6 @@
 /** Logs one line when an alarm is raised, and one when it clears. */
 import type { Logger } from 'pino';
-import type { Alarm } from '../status.ts';
+import type { Alarm } from '../reports/status.ts';
 import type { Clock } from '../clock.ts';
 
 export class AlarmLog {

@@ -4,7 +4,7 @@ import { asNodeId } from '../../raft/types.ts';
 import type { Cause } from '../../transport/identity.ts';
 import { AlarmLog } from './alarm-log.ts';
 import { type AlarmFacts, alarmsOf } from './alarms.ts';
-import type { MemberStatus } from '../status.ts';
+import type { MemberStatus } from '../reports/status.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { ManualClock } from '../testing/clock.ts';
 

@@ -7,7 +7,7 @@ import type { NodeId } from '../../raft/types.ts';
 import { countOf, type Ranges } from '../../store/slots/ranges.ts';
 import type { Cause } from '../../transport/identity.ts';
 import { describeCrash } from '../../wal/crash-marker.ts';
-import type { Alarm, MemberStatus, NodeStatus, Stuck } from '../status.ts';
+import type { Alarm, MemberStatus, NodeStatus, Stuck } from '../reports/status.ts';
 import { withApplyRemedy } from './apply-remedies.ts';
 import type { DownShard } from './other-shards.ts';
 import { transferRemedy } from './transfer.ts';

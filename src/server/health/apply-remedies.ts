@@ -1,6 +1,6 @@
 /** The remedies of alarms for a node from `kvorum init`, whose operator edits a folder instead of flags. */
-import { withNodeNames } from '../node-name.ts';
-import type { Alarm, NodeStatus } from '../status.ts';
+import { withNodeNames } from '../reports/node-name.ts';
+import type { Alarm, NodeStatus } from '../reports/status.ts';
 
 const ADDRESSES = 'correct operator/cluster.json if an address has changed, and run kvorum apply';
 const SETTINGS = 'put what you want to keep into operator/kvorum.conf, and run kvorum apply';

@@ -16,7 +16,7 @@ import { isResponsive } from '../../raft/leadership.ts';
 import type { Node } from '../../raft/node.ts';
 import type { Leader } from '../../raft/state.ts';
 import type { NodeId } from '../../raft/types.ts';
-import type { PreferredLeaderStatus } from '../status.ts';
+import type { PreferredLeaderStatus } from '../reports/status.ts';
 import type { HealthReport, Preference } from './health-report.ts';
 
 /** How long a voter must be ready before it gets leadership, in election timeouts, unless it has failed. */

@@ -1,7 +1,7 @@
 /** Describes a live import or export for the status and its alarm. */
 import type { Transfer } from '../../store/shard/transfer.ts';
 import { DIVERGED, transferPhaseOf } from '../../store/shard/transfer-phase.ts';
-import type { TransferStatus } from '../status.ts';
+import type { TransferStatus } from '../reports/status.ts';
 
 /** A running copier reports several times per second, and an election takes less than this. */
 const SILENT_MS_MAX = 10_000;

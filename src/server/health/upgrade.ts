@@ -13,7 +13,7 @@ import type { NodeId } from '../../raft/types.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Upgrade } from '../status.ts';
+import type { Upgrade } from '../reports/status.ts';
 import type { Members, MembersOptions } from './members.ts';
 
 /** How long requests wait for a new cluster's version to be set, and how often they check. */

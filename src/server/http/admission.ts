@@ -14,7 +14,7 @@ import type { Proof } from '../engine/request.ts';
 import { noDatabasesAt, clusterDown, ERRORS } from '../errors.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import { fromNamedPage } from './browser-guard.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import { HttpError, invalidRequest } from './errors.ts';

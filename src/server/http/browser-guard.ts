@@ -5,7 +5,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import { SHARDS_PATH } from './shard-routes.ts';
 import type { FastifyInstance } from 'fastify';
 import { JOIN_PATH } from '../cluster/joining.ts';

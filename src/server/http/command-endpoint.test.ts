@@ -9,7 +9,7 @@ import { addJsonParser } from './json-body.ts';
 import { addCommandEndpoint } from './command-endpoint.ts';
 import { NOT_LEADER, replied } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
-import { JsonReply } from '../json-reply.ts';
+import { JsonReply } from '../json/json-reply.ts';
 import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';

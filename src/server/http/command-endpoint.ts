@@ -23,7 +23,7 @@ import {
 } from './admission.ts';
 import { HttpError } from './errors.ts';
 import { bytesFrom } from './json-bytes.ts';
-import type { Json } from '../json-reply.ts';
+import type { Json } from '../json/json-reply.ts';
 import { addTimeHeader, idempotencyKeyOf } from './idempotency.ts';
 import { replyFor, resultOf, show, submitCommand } from './submission.ts';
 

@@ -7,7 +7,7 @@
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type ClientMemory, CONNECTION_BYTES } from '../client-memory.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import type { LimitLog } from '../activity/limit-log.ts';
 import { remoteAddressOf } from '../sockets/remote-address.ts';
 import { limitParts } from '../../store/limit-errors.ts';

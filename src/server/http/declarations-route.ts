@@ -10,9 +10,9 @@ import { AuditTrail } from '../activity/audit.ts';
 import { Declarations, type Difference, type EncodedState, encodeState } from '../cluster/declarations.ts';
 import { authorizedDriver, CLUSTER_PATH, type MembershipOptions } from '../cluster/membership.ts';
 import { ConfigError } from '../config/values.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import type { Router } from '../routing/router.ts';
-import { type Schema, strictObject } from '../validation.ts';
+import { type Schema, strictObject } from '../json/validation.ts';
 import { addressOf } from './admission.ts';
 
 export const DECLARATIONS_PATH: string = `${CLUSTER_PATH}/declarations`;

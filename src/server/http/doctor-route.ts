@@ -17,7 +17,7 @@ import type { Config } from '../config/config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { type Finding, finding } from '../health/finding.ts';
 import { examineMachine } from '../health/machine.ts';
-import type { MemberStatus } from '../status.ts';
+import type { MemberStatus } from '../reports/status.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import type { LimitLog } from '../activity/limit-log.ts';
 import { judgeLimits, judgeScriptStalls } from '../health/recent-limits.ts';

@@ -4,8 +4,8 @@
  * details.
  */
 import type { FastifyError, FastifyInstance, FastifyRequest } from 'fastify';
-import { type ReplyError, replyErrorOf } from '../json-reply.ts';
-import { fail } from '../http-failure.ts';
+import { type ReplyError, replyErrorOf } from '../json/json-reply.ts';
+import { fail } from '../json/http-failure.ts';
 import { limitMessage } from '../../store/limit-errors.ts';
 import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 

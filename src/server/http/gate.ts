@@ -17,7 +17,7 @@ import { certificateOf, isForNode } from '../../transport/certificate.ts';
 import { type Guard, REJECTION_HEADER, REJECTIONS } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import { passLoginQueue, recordWrongPassword } from './admission.ts';
 import { NODE_PATH } from './connections.ts';
 

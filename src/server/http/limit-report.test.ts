@@ -2,7 +2,7 @@ import fastify from 'fastify';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { LimitLog } from '../activity/limit-log.ts';
 import { type ErrorReply, ERRORS } from '../errors.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import type { UserRouteOptions } from './admission.ts';
 import { reportLimits } from './limit-report.ts';
 

@@ -3,8 +3,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { REJECTION_HEADER } from '../../transport/identity.ts';
 import { systemClock } from '../clock.ts';
-import { drain } from '../drain.ts';
-import { fail } from '../http-failure.ts';
+import { drain } from '../sockets/drain.ts';
+import { fail } from '../json/http-failure.ts';
 import { sentBytes } from '../sockets/sent-bytes.ts';
 import { NODE_PATH } from './connections.ts';
 

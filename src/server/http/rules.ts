@@ -4,7 +4,7 @@
  */
 import type { FastifyInstance } from 'fastify';
 import { PROTOCOL_VERSION } from '../../transport/identity.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import { addErrorHandlers, HttpError, PROBLEM_TYPE } from './errors.ts';
 import { addJsonParser } from './json-body.ts';
 

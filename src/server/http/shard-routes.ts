@@ -28,8 +28,8 @@ import type { Shards } from '../shards/shards.ts';
 import { statusOf } from '../shards/admin/status.ts';
 import type { KeyRpcHandler } from '../shards/key-rpc.ts';
 import { BYTES_TYPE } from '../../transport/rpc.ts';
-import { fail } from '../http-failure.ts';
-import { strictObject } from '../validation.ts';
+import { fail } from '../json/http-failure.ts';
+import { strictObject } from '../json/validation.ts';
 
 declare module 'fastify' {
   interface FastifyInstance {

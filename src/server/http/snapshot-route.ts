@@ -17,7 +17,7 @@ import type { Shard } from '../../store/shard/shard.ts';
 import type { Guard } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';
 import { upToDate } from '../engine/read-round.ts';
-import { fail } from '../http-failure.ts';
+import { fail } from '../json/http-failure.ts';
 import { hasCode, problemOf } from '../shards/node.ts';
 import type { Transactions } from '../shards/proxy/transactions.ts';
 import { admitted, type CommandTarget } from './admission.ts';

@@ -2,7 +2,7 @@ import fastify from 'fastify';
 import { expect, test, vi } from 'vitest';
 import { EMPTY_CONFIGURATION } from '../../raft/configuration.ts';
 import { asNodeId, type Configuration } from '../../raft/types.ts';
-import type { Alarm } from '../status.ts';
+import type { Alarm } from '../reports/status.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { Bootstrap } from '../cluster/bootstrap.ts';
 import { addRoutes, type Stage } from './status-routes.ts';

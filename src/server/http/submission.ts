@@ -34,7 +34,7 @@ import { addressOf, type Caller, clientOf, Unconfirmed } from './admission.ts';
 import { clientWaitOf } from './client-waits.ts';
 import { HttpError } from './errors.ts';
 import { idempotencyKeyOf, idempotencySinceOf, TIME_HEADER } from './idempotency.ts';
-import { type Json, JsonReply } from '../json-reply.ts';
+import { type Json, JsonReply } from '../json/json-reply.ts';
 import { ReplyReservation } from '../reply-limit.ts';
 import { awaitVersion } from '../health/upgrade.ts';
 

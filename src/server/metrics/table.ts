@@ -19,7 +19,7 @@ import type { LossReason } from '../health/leadership-log.ts';
 import { downShards } from '../health/other-shards.ts';
 import type { TransactionCounts } from '../shards/admin/status-types.ts';
 import type { Shards } from '../shards/shards.ts';
-import type { MemberStatus, NodeStatus } from '../status.ts';
+import type { MemberStatus, NodeStatus } from '../reports/status.ts';
 import { VERSION } from '../version.ts';
 import type { DiskUse } from './disk-use.ts';
 import type { Description, Reading, Value } from './exposition.ts';

@@ -24,7 +24,7 @@ import type { Entry } from '../../raft/types.ts';
 import { InterpreterUnavailable } from '../../store/scripts/interpreter.ts';
 import { describeRequest, type LoggedRequest, type RequestFilter } from '../../store/skipping.ts';
 import { CrashMarker, CRASHES_MAX, describeCrash, type MarkerFile } from '../../wal/crash-marker.ts';
-import type { Stuck } from '../status.ts';
+import type { Stuck } from '../reports/status.ts';
 import { SkipRecords } from './skip-records.ts';
 
 /** What a starting node reads from disk about earlier crashes. */

@@ -11,7 +11,7 @@ import { encodeSkip, type RequestId } from '../../store/encoding/batch.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { type ClusterVersion, describeUpgrade } from '../health/upgrade.ts';
-import type { MembershipOutcome } from '../membership-outcome.ts';
+import type { MembershipOutcome } from '../reports/membership-outcome.ts';
 import { advanceAfterLoss } from '../../store/keyspace/lost-writes.ts';
 import type { Healing, MemberReports } from './healing.ts';
 import type { Rescue } from './rescue.ts';

@@ -7,7 +7,7 @@ import { dataCommands } from '../../store/table.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { PENDING_BYTES_MAX } from '../engine/admission.ts';
-import type { NodeAddress } from '../status.ts';
+import type { NodeAddress } from '../reports/status.ts';
 import { BACKPRESSURE, NOT_LEADER, UNKNOWN, WRONG_SHARD } from '../engine/outcome.ts';
 import { type Client, NODE_CLIENT, type Request } from '../engine/request.ts';
 import {

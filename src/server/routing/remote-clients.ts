@@ -8,7 +8,7 @@
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Clock } from '../clock.ts';
-import type { MemberStatus } from '../status.ts';
+import type { MemberStatus } from '../reports/status.ts';
 import type { SendRpc } from './deadlines.ts';
 
 /** The request is empty, and the response is an array of {@link RemoteClient} in JSON. */

@@ -1,7 +1,7 @@
 /** The RPC with which a proxy asks the leader how many other nodes have an entry on disk, for WAIT. */
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Engine } from '../engine/engine.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus } from '../reports/status.ts';
 import type { SendRpc } from './deadlines.ts';
 
 export const REPLICA_COUNT_RPC = 'replicas';

@@ -5,7 +5,7 @@ import { Users } from '../access/users.ts';
 import { catalogue } from '../commands/table.ts';
 import { ClientMemory } from '../client-memory.ts';
 import { type Clock, systemClock } from '../clock.ts';
-import { DRAIN_STALL_MS } from '../drain.ts';
+import { DRAIN_STALL_MS } from '../sockets/drain.ts';
 import { writeCopiedReply } from '../engine/outcome.ts';
 import type { ReplyFetch } from '../engine/request.ts';
 import { RespWriter } from '../resp/writer.ts';

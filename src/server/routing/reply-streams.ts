@@ -17,7 +17,7 @@ import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../../store/base/bytes.ts';
 import type { ClientMemory, MemoryHolder } from '../client-memory.ts';
 import type { Clock } from '../clock.ts';
-import { drain } from '../drain.ts';
+import { drain } from '../sockets/drain.ts';
 import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
 import { joinPieces, type Piece } from './piece-encoder.ts';
 import type { LimitCause, LimitHit } from '../activity/limits.ts';

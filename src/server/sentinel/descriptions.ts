@@ -2,7 +2,7 @@
 import type { ClientAddress } from '../../transport/identity.ts';
 import { nodeName, ownHost } from '../commands/cluster-map.ts';
 import type { ReplyFields } from '../commands/reply-value.ts';
-import { portFor } from '../status.ts';
+import { portFor } from '../reports/status.ts';
 import { type Instance, isServing, type Topology } from './topology.ts';
 
 /** What a description depends on besides the topology. */

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { asNodeId } from '../../raft/types.ts';
 import { sharedSettings } from '../health/shared-settings.ts';
 import { readConfig } from '../config/read.ts';
-import type { MemberStatus } from '../status.ts';
+import type { MemberStatus } from '../reports/status.ts';
 import { messagesBetween } from './descriptions.ts';
 import { type Instance, type Topology, topologyOf } from './topology.ts';
 

@@ -9,7 +9,7 @@
 import type { NodeId } from '../../raft/types.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
 import { type NodeSettings, reportsAlwaysPrimary, reportsProxy } from '../health/shared-settings.ts';
-import type { MemberStatus, NodeStatus } from '../status.ts';
+import type { MemberStatus, NodeStatus } from '../reports/status.ts';
 
 /** A member that serves all keys to a client that follows no redirects. */
 export interface Instance

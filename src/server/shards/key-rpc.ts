@@ -4,7 +4,7 @@
  */
 import type { Ranges } from '../../store/slots/ranges.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
-import type { KeyPart, KeyQuery } from '../key-tree.ts';
+import type { KeyPart, KeyQuery } from '../reports/key-tree.ts';
 
 /** A key's metadata. */
 export interface KeyMetadata {

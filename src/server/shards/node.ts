@@ -12,7 +12,7 @@ import { clusterDown, errorCodeOf } from '../errors.ts';
 import type { KnownUsers } from '../routing/forwarded-identity.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import { routeInternal, type Router } from '../routing/router.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus } from '../reports/status.ts';
 import type { Interruptions } from '../abandonment/interruptions.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import type { ReplyStreams } from '../routing/reply-streams.ts';

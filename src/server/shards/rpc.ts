@@ -16,8 +16,8 @@ import type { LeaseProgress, Migration, Position, ShardRecord, ShardState } from
 import type { LockQuery, LockView } from '../engine/lock-view.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import type { CountReport } from '../pubsub/count-report.ts';
-import type { MemberStatus } from '../status.ts';
-import type { Traffic } from '../traffic.ts';
+import type { MemberStatus } from '../reports/status.ts';
+import type { Traffic } from '../reports/traffic.ts';
 import { rpcErrorOf } from '../../transport/rpc.ts';
 import type { CrossSlotReport } from './cross-slot.ts';
 import type { KeyRpcResponse, KeyRpcRequest } from './key-rpc.ts';

@@ -55,7 +55,7 @@ import { ShardProxy } from './proxy/shard-proxy.ts';
 import { ReplicaCounts } from './proxy/replica-counts.ts';
 import { ScriptCopier } from './proxy/script-copier.ts';
 import { Sessions } from './proxy/sessions.ts';
-import type { Traffic } from '../traffic.ts';
+import type { Traffic } from '../reports/traffic.ts';
 import { SlotOwners } from './proxy/slot-owners.ts';
 import { FanOutCommands } from './proxy/fan-out.ts';
 import { Transactions } from './proxy/transactions.ts';

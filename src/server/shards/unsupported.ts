@@ -6,12 +6,7 @@ import { type Call, changesCommon } from '../../store/command.ts';
 import { needsAllShards } from '../../store/scope.ts';
 
 export type Unsupported =
-  | 'undeclaredKey'
-  | 'inScript'
-  | 'inTransaction'
-  | 'swap'
-  | 'atProxy'
-  | 'notifications';
+  'undeclaredKey' | 'inScript' | 'inTransaction' | 'swap' | 'atProxy' | 'notifications';
 
 /**
  * Returns why a command that a proxy handles locally would miss events in other shards, or null if it would

@@ -26,7 +26,7 @@ import { DenialLogger } from '../access/denial-logger.ts';
 import { systemClock } from '../clock.ts';
 import type { Config } from '../config/config.ts';
 import { COURIER_PROGRAM, programFile } from '../package-files.ts';
-import type { TlsStatus } from '../status.ts';
+import type { TlsStatus } from '../reports/status.ts';
 import { hostOf } from '../addresses.ts';
 import { ConfigError } from '../config/values.ts';
 import { messageOf } from '../../backup/errors.ts';

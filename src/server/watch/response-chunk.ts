@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { isString, textOf, type Value } from '../../store/types/value.ts';
-import { type Json, jsonLength, jsonText } from '../json-reply.ts';
+import { type Json, jsonLength, jsonText } from '../json/json-reply.ts';
 import { SHOWN_BYTES_MAX } from './history.ts';
 
 const LONG_BYTES = 16 * 1024;

@@ -18,14 +18,7 @@ import { DATABASES_MAX } from '../entry-format.ts';
 
 /** Kinds of invalid rules. */
 export type RuleProblem =
-  | 'syntax'
-  | 'unknown'
-  | 'firstArgument'
-  | 'allKeys'
-  | 'allChannels'
-  | 'noSuchPassword'
-  | 'database'
-  | 'hash';
+  'syntax' | 'unknown' | 'firstArgument' | 'allKeys' | 'allChannels' | 'noSuchPassword' | 'database' | 'hash';
 
 const PROBLEMS: Readonly<Record<RuleProblem, string>> = {
   syntax: 'Syntax error',

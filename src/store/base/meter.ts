@@ -22,15 +22,7 @@ import { V8_LIMITS } from './v8-limits.ts';
  * `script`. `locked`: a script has reached a locked slot. `full`: a script needs memory on a full node.
  */
 export type StopReason =
-  | 'memory'
-  | 'work'
-  | 'data'
-  | 'steps'
-  | 'compute'
-  | 'entry'
-  | 'script'
-  | 'locked'
-  | 'full';
+  'memory' | 'work' | 'data' | 'steps' | 'compute' | 'entry' | 'script' | 'locked' | 'full';
 
 /**
  * Thrown to abort a request that has exceeded a limit. Commands and scripts can't catch it. Has no stack

@@ -163,9 +163,7 @@ const runHgetdel: Run = (context, args, reply) => {
 
 /** What to do with the fields' expiry times: keep them, remove them, or set them all to one time. */
 type Expiry =
-  | { readonly kind: 'keep' }
-  | { readonly kind: 'persist' }
-  | { readonly kind: 'set'; readonly at: number };
+  { readonly kind: 'keep' } | { readonly kind: 'persist' } | { readonly kind: 'set'; readonly at: number };
 
 const runHgetex: Run = (context, args, reply) => {
   const [, key = '', word = '', time = ''] = args;

@@ -16,15 +16,7 @@ import type { WorkingBuffer } from './working-buffer.ts';
  * JavaScript strings.
  */
 export type CollectionType =
-  | 'string'
-  | 'list'
-  | 'hash'
-  | 'set'
-  | 'zset'
-  | 'stream'
-  | 'lock'
-  | 'MBbloom--'
-  | 'ReJSON-RL';
+  'string' | 'list' | 'hash' | 'set' | 'zset' | 'stream' | 'lock' | 'MBbloom--' | 'ReJSON-RL';
 
 export interface Collection {
   readonly type: CollectionType;

@@ -25,15 +25,7 @@ import {
 } from '../file-system.ts';
 
 export type Operation =
-  | 'list'
-  | 'open'
-  | 'create'
-  | 'read'
-  | 'write'
-  | 'sync'
-  | 'rename'
-  | 'remove'
-  | 'syncDirectory';
+  'list' | 'open' | 'create' | 'read' | 'write' | 'sync' | 'rename' | 'remove' | 'syncDirectory';
 
 /** Duration of disk operations, in ms. */
 export interface Speed {

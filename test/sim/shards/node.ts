@@ -22,7 +22,7 @@ import { ClusterVersion, type ClusterVersionOptions } from '../../../src/server/
 import { Router } from '../../../src/server/routing/router.ts';
 import { Signal, type ShardNode } from '../../../src/server/shards/node.ts';
 import { Shards } from '../../../src/server/shards/shards.ts';
-import type { MemberStatus } from '../../../src/server/status.ts';
+import type { MemberStatus } from '../../../src/server/reports/status.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../../src/store/entry-format.ts';
 import { merged, type SlotMap } from '../../../src/store/slots/slot-map.ts';
 import type { StateMachine } from '../../../src/store/state-machine.ts';

@@ -2,15 +2,7 @@
 import type { ShardState } from '../../../src/store/slots/state.ts';
 
 export type Step =
-  | 'opened'
-  | 'begun'
-  | 'offered'
-  | 'copying'
-  | 'closing'
-  | 'released'
-  | 'accepted'
-  | 'ended'
-  | 'sweeping';
+  'opened' | 'begun' | 'offered' | 'copying' | 'closing' | 'released' | 'accepted' | 'ended' | 'sweeping';
 
 export const STEPS: Readonly<
   Record<Step, { readonly side: 'from' | 'to'; isReached(state: ShardState): boolean }>

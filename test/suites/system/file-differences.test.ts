@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { DeclarationsResponse } from '../../../src/server/http/declarations-route.ts';
-import type { NodeStatus } from '../../../src/server/status.ts';
+import type { NodeStatus } from '../../../src/server/reports/status.ts';
 import { urlOf } from '../../support/nodes/cluster.ts';
 import { folder, startProcessCluster } from '../../support/resources.ts';
 import { call, lines, plain, send } from '../../support/resp-client.ts';

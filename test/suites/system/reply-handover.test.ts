@@ -5,7 +5,7 @@ import { createConnection } from 'node:net';
 import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { DRAIN_STALL_MS } from '../../../src/server/drain.ts';
+import { DRAIN_STALL_MS } from '../../../src/server/sockets/drain.ts';
 import { Cluster, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { call, encode, lines, send } from '../../support/resp-client.ts';
 import { until } from '../../support/wait.ts';

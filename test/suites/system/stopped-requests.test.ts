@@ -10,7 +10,7 @@ import {
   scrape,
 } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
-import { LOG_EVERY_MS } from '../../../src/server/log-throttle.ts';
+import { LOG_EVERY_MS } from '../../../src/server/logging/log-throttle.ts';
 
 /** `{a}` is in a slot of `s2`, and `{b}` in a slot of `main`. */
 const LIST = '{a}list';

@@ -1,6 +1,6 @@
 /** Compares numbers in Lua and the text of scores with the recorded replies of Redis 8.8. */
 import { expect, test } from 'vitest';
-import { JsonReply } from '../../../src/server/json-reply.ts';
+import { JsonReply } from '../../../src/server/json/json-reply.ts';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
 import { Harness } from '../../../src/store/testing/harness.ts';
 import { InProcess } from '../../differential/in-process.ts';

@@ -37,6 +37,4 @@ export type SpawnerEvent =
   | { readonly type: 'ended'; readonly status: ExitStatus };
 
 export type WatchdogEvent =
-  | SpawnerEvent
-  | { readonly type: 'expired' }
-  | { readonly type: 'unkillable'; readonly pid: number };
+  SpawnerEvent | { readonly type: 'expired' } | { readonly type: 'unkillable'; readonly pid: number };

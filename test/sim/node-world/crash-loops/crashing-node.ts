@@ -1,7 +1,7 @@
 /** Adds a command that can crash it, and a crash marker, to a machine. Records how the node recovers. */
 import type { Effect, Entry, Event, NodeId } from '../../../../src/raft/types.ts';
 import type { CrashHistory } from '../../../../src/server/rescue/rescue.ts';
-import type { Stuck } from '../../../../src/server/status.ts';
+import type { Stuck } from '../../../../src/server/reports/status.ts';
 import type { StateMachine } from '../../../../src/store/state-machine.ts';
 import type { MarkerFile } from '../../../../src/wal/crash-marker.ts';
 import type { CrashSource, Machine } from '../machine.ts';

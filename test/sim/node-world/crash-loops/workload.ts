@@ -4,7 +4,7 @@
  */
 import { writeOutcome } from '../../../../src/server/testing/requests.ts';
 import { type Client, NODE_CLIENT, type Request } from '../../../../src/server/engine/request.ts';
-import type { Stuck } from '../../../../src/server/status.ts';
+import type { Stuck } from '../../../../src/server/reports/status.ts';
 import type { Once } from '../../../../src/store/replicated/exactly-once.ts';
 import { SKIPPED } from '../../../../src/store/skipping.ts';
 import { Recorder, type Reply } from '../../../../src/store/testing/harness.ts';

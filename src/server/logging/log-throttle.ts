@@ -1,5 +1,5 @@
 /** Limits the log to one line per interval about events that clients can cause at any rate. */
-import type { Clock } from './clock.ts';
+import type { Clock } from '../clock.ts';
 
 /** The shortest time between two lines. */
 export const LOG_EVERY_MS = 10_000;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { asNodeId } from '../raft/types.ts';
+import { asNodeId } from '../../raft/types.ts';
 import { freshId, idsNamed, peerUrls, withNodeNames } from './node-name.ts';
 
 const IDS = ['n1-5be0c27a', 'n10-00000000', 'n2-11111111', 'n2-22222222', 'n3', 'n3-33333333'];

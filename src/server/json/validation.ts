@@ -7,8 +7,8 @@
 import { createRequire } from 'node:module';
 import type AjvCompiler from '@fastify/ajv-compiler';
 import type { FastifySchemaCompiler, FastifySchemaValidationError, FastifyServerOptions } from 'fastify';
-import { limitMessage } from '../store/limit-errors.ts';
-import { NODE_LIMIT_ERRORS } from './limit-errors.ts';
+import { limitMessage } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /**
  * By default fastify drops unknown fields and converts values of other types: a misspelt "learner" would add

@@ -1,5 +1,5 @@
 /** The result of an operator's request to change the cluster. */
-import type { MembershipRejection } from '../raft/types.ts';
+import type { MembershipRejection } from '../../raft/types.ts';
 
 /** The result of a membership change. */
 export type MembershipOutcome =

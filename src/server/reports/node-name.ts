@@ -2,7 +2,7 @@
  * A node has one name, such as `n1`. With `--id auto`, the id of its member is that name and a random suffix,
  * because an id ends with its data directory. Operators need only the name.
  */
-import type { MemberAddress, NodeId } from '../raft/types.ts';
+import type { MemberAddress, NodeId } from '../../raft/types.ts';
 
 const SUFFIX_DIGITS = 8;
 const SUFFIX = /-[0-9a-f]{8}$/;

@@ -7,12 +7,12 @@
  * `{"map": [name, value, …]}` instead.
  */
 import { isUtf8 } from 'node:buffer';
-import { doubleText, WHOLE_MAX } from '../store/base/double.ts';
-import { heapBytes } from '../memory/heap.ts';
-import { type ReplyLimit, SHORT_REPLY_BYTES } from './reply-limit.ts';
-import { TreeReply } from '../store/tree-reply.ts';
-import { limitParts } from '../store/limit-errors.ts';
-import { NODE_LIMIT_ERRORS } from './limit-errors.ts';
+import { doubleText, WHOLE_MAX } from '../../store/base/double.ts';
+import { heapBytes } from '../../memory/heap.ts';
+import { type ReplyLimit, SHORT_REPLY_BYTES } from '../reply-limit.ts';
+import { TreeReply } from '../../store/tree-reply.ts';
+import { limitParts } from '../../store/limit-errors.ts';
+import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** A reply is on the heap twice, as values and as text. Encoded as base64 it must still fit into a string. */
 export const JSON_BYTES_MAX: number = Math.min(380 * 2 ** 20, Math.floor(heapBytes() / 8));

@@ -5,7 +5,7 @@ import { stripVTControlCharacters } from 'node:util';
 import { pino } from 'pino';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { LogOutput } from './log.ts';
-import { temporaryDirectory } from '../../test/support/temporary.ts';
+import { temporaryDirectory } from '../../../test/support/temporary.ts';
 
 let folder: string;
 

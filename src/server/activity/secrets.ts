@@ -2,8 +2,8 @@
  * Finds the secrets in a request. Secrets are hidden wherever requests are shown: MONITOR, SLOWLOG, the
  * history of the REPL.
  */
-import { fixedSettings, settings } from '../store/replicated/settings.ts';
-import { aliases, inertSettings } from '../store/replicated/tuning.ts';
+import { fixedSettings, settings } from '../../store/replicated/settings.ts';
+import { aliases, inertSettings } from '../../store/replicated/tuning.ts';
 
 /** Shown instead of a secret. */
 export const REDACTED = '(redacted)';

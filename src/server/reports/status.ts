@@ -1,7 +1,7 @@
 /** The status of a node and of its cluster. */
-import type { NodeId } from '../raft/types.ts';
-import type { ClientAddress } from '../transport/identity.ts';
-import type { RequestSummary } from '../wal/crash-marker.ts';
+import type { NodeId } from '../../raft/types.ts';
+import type { ClientAddress } from '../../transport/identity.ts';
+import type { RequestSummary } from '../../wal/crash-marker.ts';
 
 /** The address of a node for clients. */
 export interface NodeAddress extends ClientAddress {

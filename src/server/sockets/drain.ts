@@ -1,5 +1,5 @@
 /** How a node that stops waits for its replies to be read, by clients and by other nodes. */
-import type { Clock } from './clock.ts';
+import type { Clock } from '../clock.ts';
 
 /** The wait ends once nothing has been read for this long. */
 export const DRAIN_STALL_MS = 5000;
