@@ -7,7 +7,7 @@
  * still change: its version is pinned, and nothing but this page depends on it.
  */
 import { join } from 'node:path';
-import type { FunctionLikeBase, Node, ParameterDeclaration } from 'typescript/unstable/ast';
+import type { FunctionLikeBase, Node, ParameterDeclaration } from 'typescript/ast';
 import {
   isBindingPattern,
   isClassDeclaration,
@@ -18,8 +18,8 @@ import {
   isPropertyDeclaration,
   isPropertySignatureDeclaration,
   isTypeAliasDeclaration,
-} from 'typescript/unstable/ast/is';
-import { API } from 'typescript/unstable/sync';
+} from 'typescript/ast/is';
+import { API } from 'typescript/sync';
 import { writeOrCheck } from './generated.ts';
 
 const ROOT = join(import.meta.dirname, '..');
@@ -70,7 +70,7 @@ function textOf(api: API, page: Page): string {
 
 function exportsOf(api: API, page: { readonly index: string; readonly sources: RegExp }): Exports {
   const config = join(ROOT, 'tsconfig.json');
-  const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
+  const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
   const index = project?.program.getSourceFile(join(ROOT, page.index));
   const module = index && project?.checker.getSymbolAtLocation(index);
   if (project === undefined || module === undefined) throw new Error(`${config} has no ${page.index}`);
@@ -131,8 +131,8 @@ function items(owner: string, members: readonly Node[]): string {
 
 /** Renders a property of an interface as a table row. */
 function row(owner: string, member: Node): string {
-  if (!isPropertySignatureDeclaration(member))
-    throw new Error(`${owner}: only properties are supported in an interface`);
+  if (!isPropertySignatureDeclaration(member) || member.type === undefined)
+    throw new Error(`${owner}: only properties with a type are supported in an interface`);
   const name = member.name.getText();
   const type = oneLine(member.type.getText());
   return `| \`${name}\` | \`${cell(type)}\` | ${cell(oneLine(commentOf(member, `${owner}.${name}`)))} |\n`;
