@@ -34,6 +34,11 @@ export interface Deployment {
 export interface Sample extends Timing {
   /** Per operation, on all three servers. */
   readonly cpuUs: number;
+  /** Per operation, on the leader or primary: all of its threads, and the one that executes commands. */
+  readonly leaderCpuUs: number;
+  readonly leaderMainThreadUs: number;
+  /** Per operation, in the process that runs the application. */
+  readonly generatorCpuUs: number;
   /** Per operation; NaN for Redis. */
   readonly entries: number;
 }
@@ -71,11 +76,18 @@ export async function underLoad(target: Target, instance: Instance, seconds: num
     isKvorum(target) ? infoOf(leader, 'raft', 'raft_commit_index') : Number.NaN;
   const firstIndex = await commitIndex();
   const watches = [leader, ...followers].map(({ process }) => watchUsage(process.pid));
+  const generator = watchUsage(process.pid);
   const timing = await drive(target, instance, randomKeysFor(1, seconds));
-  const cpuUs = watches.reduce((sum, since) => sum + since(timing.operations).cpuUs, 0);
+  const usages = watches.map((since) => since(timing.operations));
+  const cpu = {
+    cpuUs: usages.reduce((sum, { cpuUs }) => sum + cpuUs, 0),
+    leaderCpuUs: usages[0]?.cpuUs ?? Number.NaN,
+    leaderMainThreadUs: usages[0]?.mainThreadUs ?? Number.NaN,
+    generatorCpuUs: generator(timing.operations).cpuUs,
+  };
   const entries = ((await commitIndex()) - firstIndex) / timing.operations;
   await settle();
-  return { ...timing, cpuUs, entries };
+  return { ...timing, ...cpu, entries };
 }
 
 /** Returns the median latency of an operation on idle servers, in round trips between them. */

@@ -9,12 +9,22 @@ export interface Row {
 }
 
 const UNEQUAL = '†';
+const FIGURES = [
+  'opsPerSecond',
+  'p50Ms',
+  'p99Ms',
+  'cpuUs',
+  'leaderCpuUs',
+  'leaderMainThreadUs',
+  'generatorCpuUs',
+  'entries',
+] as const;
 
 /** `results` has the rows of each application. */
 export function loadTable(results: ReadonlyMap<string, readonly Row[]>): string {
   const lines = [
-    '| application | clients of | synced on | ops/s | p50, ms | p99, ms | CPU, µs | log entries | ops/s ÷ Redis | CPU ÷ Redis |',
-    '|---|---|--:|--:|--:|--:|--:|--:|--:|--:|',
+    '| application | clients of | synced on | ops/s | p50, ms | p99, ms | CPU, µs | of which the leader | its main thread | generator, µs | log entries | ops/s ÷ Redis | CPU ÷ Redis |',
+    `|---|---|${'--:|'.repeat(11)}`,
   ];
   for (const [application, rows] of results) {
     const equal = rows.find(({ name }) => name === 'waitaof');
@@ -29,9 +39,7 @@ export function loadTable(results: ReadonlyMap<string, readonly Row[]>): string 
           row === rows[0] ? application : '',
           TITLES[row.name],
           row.name === 'asynchronous' ? '1' : '2',
-          ...(['opsPerSecond', 'p50Ms', 'p99Ms', 'cpuUs', 'entries'] as const).map((field) =>
-            short(medianOf(row, field)),
-          ),
+          ...FIGURES.map((field) => short(medianOf(row, field))),
           ratio('opsPerSecond'),
           ratio('cpuUs'),
         ]),
