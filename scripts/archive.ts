@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import manifest from '../package.json' with { type: 'json' };
-import { CommandError } from '../src/common/command-error.ts';
+import { CliError } from '../src/common/cli-error.ts';
 import { type NodeFiles, nodeFor, OWN_TARGET } from './build/archive-node.ts';
 import { bundle } from './build/bundle.ts';
 import { install } from './build/installation.ts';
@@ -58,7 +58,7 @@ try {
   writeFileSync(`${archive}.sha256`, `${hash('sha256', readFileSync(archive))}  ${name}.tar.gz\n`);
   console.log(archive);
 } catch (error) {
-  if (!(error instanceof CommandError)) throw error;
+  if (!(error instanceof CliError)) throw error;
   console.error(error.message);
   process.exitCode = 1;
 } finally {

@@ -64,12 +64,12 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   'resp-client': {
     imports: ['common', 'formats'],
     typesOf: ['server'],
-    modules: ['backup/errors.ts', 'server/hidden-cluster.ts'],
+    modules: ['files/errors.ts', 'server/hidden-cluster.ts'],
   },
   transfer: {
     imports: ['store', 'formats', 'files', 'backup', 'common', 'resp-client'],
     typesOf: [],
-    modules: ['server/resp/parser.ts', 'server/health/alarms.ts'],
+    modules: ['server/resp/parser.ts'],
   },
   cli: {
     imports: [

@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { CommandError } from '../../src/common/command-error.ts';
+import { CliError } from '../../src/common/cli-error.ts';
 
 export const NODE_VERSION = '24.24.0';
 /** By target: the output of `npm view node-<target>@<version> dist.integrity`. */
@@ -34,7 +34,7 @@ export function nodeFor(target: string, scratch: string): NodeFiles {
   const integrity = INTEGRITY.get(target);
   if (integrity !== undefined) return download(`node-${target}`, integrity, scratch);
   if (target === OWN_TARGET && process.platform !== 'win32') return runningNode();
-  throw new CommandError(
+  throw new CliError(
     `an archive for ${target} can't be built here; pass --target ${[...INTEGRITY.keys()].join(' or ')}`,
   );
 }
@@ -47,11 +47,11 @@ function download(name: string, integrity: string, cwd: string): NodeFiles {
     shell: true,
     stdio: ['ignore', 'ignore', 'inherit'],
   });
-  if (status !== 0) throw new CommandError(`npm could not download ${spec}, which the archive includes`);
+  if (status !== 0) throw new CliError(`npm could not download ${spec}, which the archive includes`);
   const file = `${name}-${NODE_VERSION}.tgz`;
   const actual = `sha512-${hash('sha512', readFileSync(join(cwd, file)), 'base64')}`;
   if (actual !== integrity)
-    throw new CommandError(
+    throw new CliError(
       `${spec} has the hash ${actual} instead of ${integrity}; check npm's registry, and the hash in ${import.meta.filename}`,
     );
   const [program, license] = ['package/bin/node', 'package/LICENSE'];
@@ -66,7 +66,7 @@ function runningNode(): NodeFiles {
     .map((folder) => join(program, '../..', folder, 'LICENSE'))
     .find(existsSync);
   if (license === undefined)
-    throw new CommandError(
+    throw new CliError(
       `${program} has no licence file: run npm ci, which installs a Node that has one, and npm run archive`,
     );
   return { version: process.versions.node, program, license };

@@ -14,9 +14,3 @@ export class BucketFullError extends BackupError {}
 
 /** The file exists, but its storage class does not allow reading it. */
 export class ColdStorageError extends BackupError {}
-
-/** Returns the text of any error. A failed connection to a name with several addresses has only a code. */
-export function messageOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  return error.message || ((error as NodeJS.ErrnoException).code ?? error.name);
-}

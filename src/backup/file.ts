@@ -15,7 +15,8 @@ import { promisify } from 'node:util';
 import { constants, crc32, zstdCompress, zstdDecompress } from 'node:zlib';
 import { Chunks } from '../store/encoding/chunks.ts';
 import { BACKUP_MAGIC } from '../wal/snapshot-file.ts';
-import { BackupError, messageOf } from './errors.ts';
+import { BackupError } from './errors.ts';
+import { messageOf } from '../files/errors.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
 
 const FORMAT = 1;

@@ -13,7 +13,7 @@ import { nodeNameOf } from '../server/reports/node-name.ts';
 import { describeCrash } from '../wal/crash-marker.ts';
 import { RpcError } from '../transport/rpc.ts';
 import { ADDRESS_REMEDY } from '../resp-client/address.ts';
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import { type JsonFlag, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
 
@@ -104,7 +104,7 @@ export async function skip(
   flags: JsonFlag,
 ): Promise<void> {
   if (!/^[1-9]\d{0,14}$/.test(index))
-    throw new CommandError(`<index>: "${index}" is not the index of an entry; kvorum status shows it`);
+    throw new CliError(`<index>: "${index}" is not the index of an entry; kvorum status shows it`);
   const body = { entry: Number(index), finalize: finalizes };
   const { stuck, members } = (await ask(target, 'POST', `${CLUSTER_PATH}/skip`, body)) as StuckReply;
   const disconnected = members.filter(({ connected }) => !connected).map(({ id }) => id);
@@ -137,7 +137,7 @@ export function describe({ configuration }: Pick<ClusterView, 'configuration'>):
 }
 
 /**
- * Sends a request and returns the response body. Throws a {@link CommandError} unless the request succeeds.
+ * Sends a request and returns the response body. Throws a {@link CliError} unless the request succeeds.
  * `urls`: the addresses to send it to, by default those of `target`.
  */
 export async function ask(
@@ -159,9 +159,9 @@ export async function ask(
     const doubt =
       method === 'GET' ? '' : '; the change may or may not have been applied, so check the status';
     const remedy = target.urls.includes(url) ? `; ${ADDRESS_REMEDY}` : '';
-    throw new CommandError(`${url}: ${error.message}${error.sent ? doubt : remedy}`);
+    throw new CliError(`${url}: ${error.message}${error.sent ? doubt : remedy}`);
   }
-  if (response.status !== 200) throw new CommandError(`${url}: ${rejectionOf(response)}`);
+  if (response.status !== 200) throw new CliError(`${url}: ${rejectionOf(response)}`);
   return response.body;
 }
 

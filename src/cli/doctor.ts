@@ -5,7 +5,7 @@
 import { connect } from 'node:net';
 import { requestNode, secretHeaders } from '../transport/node-request.ts';
 import type { Config } from '../server/config/config.ts';
-import { sizeOf } from '../server/health/alarms.ts';
+import { sizeText } from '../files/size-text.ts';
 import { type Finding, finding } from '../server/health/finding.ts';
 import { examineMachine } from '../server/health/machine.ts';
 import { DOCTOR_PATH, type Examination } from '../server/http/doctor-route.ts';
@@ -194,7 +194,7 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
   }
   const sizes = nodes.map(({ memory }) => memory);
   if (nodes.length > 1 && Math.max(...sizes) > Math.min(...sizes) * MEMORY_RATIO_MAX) {
-    const each = nodes.map(({ id, memory }) => `${id} ${sizeOf(memory)}`).join(', ');
+    const each = nodes.map(({ id, memory }) => `${id} ${sizeText(memory)}`).join(', ');
     findings.push(
       finding(
         'memory',
@@ -248,7 +248,7 @@ function judgeSharedMemory(together: readonly (NodeReport & Examination)[]): Fin
   const there = together[0]?.machineMemory ?? 0;
   return finding(
     'memory',
-    `${idsOf(together)} may use ${sizeOf(taken)} of their machine's ${sizeOf(there)}`,
+    `${idsOf(together)} may use ${sizeText(taken)} of their machine's ${sizeText(there)}`,
     taken > there,
     'give each a smaller --memory',
   );

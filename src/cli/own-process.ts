@@ -10,7 +10,7 @@ import { flushCompileCache } from 'node:module';
 import { getHeapStatistics } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';
 import { allocatorVariables, defaultMemory, heapFlags } from '../memory/process-memory.ts';
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import { SETTINGS } from '../server/config/config.ts';
 import { signalsHandled } from './process-one.ts';
 import { HEADROOM_BYTES, headroomFlags, OLD_SPACE_FLAG } from '../memory/headroom.ts';
@@ -65,7 +65,7 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   const given = heapFlagGiven();
   if (given === undefined) flags.push(heap[1], INITIAL_SEMI_SPACE);
   else if (memory !== null && !process.execArgv.includes(heap[0]))
-    throw new CommandError(
+    throw new CliError(
       `--memory: Node was started with ${given}, which also sets the heap size; specify only one of them`,
     );
   const heapMib = Number(given === undefined ? heap[0].split('=')[1] : nodeFlag(given));

@@ -17,7 +17,7 @@ import type { DevFlags } from './dev/dev.ts';
 import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
 import { memoryOption } from './backup/source.ts';
-import { CommandError, NoResponse } from '../common/command-error.ts';
+import { CliError, NoResponse } from '../common/cli-error.ts';
 import { withDefaultFlags } from './builtin-cache.ts';
 import { addExamples, addSettings, firstSentenceOf } from './help.ts';
 import { applyCommand } from './apply/command.ts';
@@ -45,12 +45,12 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
   if (checks) exitAsUnknown(kvorum);
   try {
     if (/^--config(?:=|$)|^[^-].*\.conf$/.test(argv[2] ?? ''))
-      throw new CommandError('to start a node with a configuration file, run: kvorum serve <file>');
+      throw new CliError('to start a node with a configuration file, run: kvorum serve <file>');
     if (argv[2] === 'start')
-      throw new CommandError('to start a node, run: kvorum serve; for a cluster on this machine: kvorum dev');
+      throw new CliError('to start a node, run: kvorum serve; for a cluster on this machine: kvorum dev');
     await kvorum.parseAsync(argv[2] === 'version' ? argv.with(2, '--version') : withReplOptionsFirst(argv));
   } catch (error) {
-    if (!(error instanceof ConfigError) && !(error instanceof CommandError)) throw error;
+    if (!(error instanceof ConfigError) && !(error instanceof CliError)) throw error;
     noteError(error instanceof ConfigError ? withVariables(error.message) : error.message);
     // The checks of `kvorum shard` count a cluster that does not respond as not checked.
     const isOutage = error instanceof NoResponse && argv[2] !== 'shard';
@@ -555,7 +555,7 @@ function serveCommand(prepare: PrepareProcess): Command {
   return command.action(async (argument: string | undefined, given: Record<string, string | true>) => {
     const { config: option, check } = command.opts<{ config?: string; check?: true }>();
     if (argument !== undefined && option !== undefined)
-      throw new CommandError('--config: the argument names a configuration file too; specify only one');
+      throw new CliError('--config: the argument names a configuration file too; specify only one');
     const path = argument ?? option;
     const file = path === undefined ? undefined : readConfigFile(path);
     const flags = flagsOf(given);
@@ -563,7 +563,7 @@ function serveCommand(prepare: PrepareProcess): Command {
     // a pipe, which can be read only once.
     await prepareWith(prepare, flags.memory, file);
     const shortage = tooLittleMemory(availableMemory(), heapBytes());
-    if (shortage !== null) throw new CommandError(shortage);
+    if (shortage !== null) throw new CliError(shortage);
     const config = readConfig(flags, process.env, file);
     const { checkSettings, serve } = await withDefaultFlags(() => import('./serve.ts'));
     await (check ? checkSettings : serve)(config, file);

@@ -1,5 +1,5 @@
 /** Fetches the status of all nodes of one shard. */
-import { messageOf } from '../backup/errors.ts';
+import { messageOf } from '../files/errors.ts';
 import { errorOf, requestNode } from '../transport/node-request.ts';
 import { RpcError } from '../transport/rpc.ts';
 import { ADDRESS_REMEDY } from '../resp-client/address.ts';

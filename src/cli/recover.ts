@@ -9,7 +9,7 @@ import { WalError } from '../wal/wal.ts';
 import { hostOf } from '../server/addresses.ts';
 import { SETTINGS } from '../server/config/config.ts';
 import { readOne } from '../server/config/read.ts';
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import { type JsonFlag, note, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
 import { shellWord } from './shell-word.ts';
@@ -36,11 +36,11 @@ export const ACCEPT_FLAG = '--yes-i-accept-data-loss';
 
 /**
  * Prints what may be lost and, if the operator accepts that, creates the new cluster. Rejects with a
- * `CommandError`.
+ * `CliError`.
  */
 export async function recover(directory: string, options: RecoverOptions): Promise<void> {
   if (!options.forceNewCluster) {
-    throw new CommandError(
+    throw new CliError(
       'recover needs --force-new-cluster: it is only for a lost majority, and a node runs all other recovery automatically at startup (see kvorum check)',
     );
   }
@@ -52,7 +52,7 @@ export async function recover(directory: string, options: RecoverOptions): Promi
   const url = readUrl('--url', urlText);
   try {
     const inspection = await inspectDirectory(directory);
-    if (inspection.content === null) throw new CommandError(`${directory}: ${why(inspection)}`);
+    if (inspection.content === null) throw new CliError(`${directory}: ${why(inspection)}`);
     const { identity, entries } = inspection.content;
     const keepsId = givenId === null || givenId === generatedNameOf(installed);
     const nodeId = keepsId ? SETTINGS.id.read(identity.nodeId) : givenId;
@@ -60,7 +60,7 @@ export async function recover(directory: string, options: RecoverOptions): Promi
     const before = { clusterId: identity.clusterId, lastIndex: entries?.last, lastTerm: entries?.lastTerm };
     if (!options.accepted) {
       print(options, { recovered: false, directory, before }, []);
-      throw new CommandError(
+      throw new CliError(
         `nothing was changed; if you accept this, run the command again with ${ACCEPT_FLAG}`,
       );
     }
@@ -70,7 +70,7 @@ export async function recover(directory: string, options: RecoverOptions): Promi
     const next = isFromInit(installed) ? [APPLY_NEXT] : manualSteps(directory, nodeId, url);
     print(options, { recovered: true, directory, before, ...after }, [done(created, next)]);
   } catch (error) {
-    if (error instanceof WalError) throw new CommandError(error.message, { cause: error });
+    if (error instanceof WalError) throw new CliError(error.message, { cause: error });
     throw error;
   }
 }

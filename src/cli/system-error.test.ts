@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { throwCommandError, throwOutputError } from './system-error.ts';
+import { throwCliError, throwOutputError } from './system-error.ts';
 
 const failure = (code: string): Error => Object.assign(new Error(`${code}: open 'x.1a2b.part'`), { code });
 
@@ -18,5 +18,5 @@ test('other errors of an output file keep their own remedy', () => {
 });
 
 test('a denied permission has a remedy in every command', () => {
-  expect(() => throwCommandError(failure('EACCES'))).toThrow('choose another path');
+  expect(() => throwCliError(failure('EACCES'))).toThrow('choose another path');
 });

@@ -95,3 +95,9 @@ export class CommandError extends StoreError {
     this.reply = reply;
   }
 }
+
+/** Returns the text of any error. A failed connection to a name with several addresses has only a code. */
+export function messageOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return error.message || ((error as NodeJS.ErrnoException).code ?? error.name);
+}

@@ -1,5 +1,5 @@
 /** Replies as plain values, which is all that import and export need. */
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import type { Connection } from './connection.ts';
 import type { Reply as TypedReply } from './reply.ts';
 
@@ -49,7 +49,7 @@ export function forbidsDatabase(reply: Reply | undefined): boolean {
 
 /** Returns the reply, or throws if it is an error. `command`: its name for the message. */
 export function accepted(command: string, reply: Reply | undefined): Reply | undefined {
-  if (reply instanceof ReplyError) throw new CommandError(`${command} was rejected: ${reply.text}`);
+  if (reply instanceof ReplyError) throw new CliError(`${command} was rejected: ${reply.text}`);
   return reply;
 }
 

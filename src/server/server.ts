@@ -113,7 +113,7 @@ import { deferDuringBursts, listen } from './http/listen.ts';
 import { AcceptBursts } from './sockets/accept-bursts.ts';
 import { NodeTls } from './tls/node-tls.ts';
 import type { History } from './watch/history.ts';
-import { Retention } from './watch/retention.ts';
+import { HistoryRetention } from './watch/retention.ts';
 import { allocating, limitGarbage } from '../memory/garbage.ts';
 import { BlockPages } from '../store/keyspace/block-pages.ts';
 import { moveBlocksTo } from '../store/types/block.ts';
@@ -252,7 +252,7 @@ class Server {
   #wal: Wal | null = null;
   #notes: Notes | null = null;
   #foundAsLeaderAt = -Infinity;
-  #retention: Retention | null = null;
+  #retention: HistoryRetention | null = null;
   #driver: Driver | null = null;
   #forwarder: Forwarder | null = null;
   #followerWaits: FollowerWaits | null = null;
@@ -521,7 +521,7 @@ class Server {
   }
 
   #retainChanges(history: History, notes: Notes, hasData: boolean): void {
-    const retention = (this.#retention = new Retention({
+    const retention = (this.#retention = new HistoryRetention({
       history,
       clock: systemClock,
       save: (until) => notes.noteWatchedUntil(until),

@@ -4,7 +4,7 @@
  * Only one copier runs at a time: a second command exits. It warns if the lag keeps growing.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import type { LeftOut } from '../files/load.ts';
 import { ConnectionLost } from '../resp-client/address.ts';
 import type { Attempt, Job } from './attempt.ts';
@@ -60,13 +60,13 @@ export class Follower {
   async #prepareRetry(error: unknown): Promise<void> {
     if (this.#lastCopier === null || error instanceof Diverged)
       throw error instanceof Interrupted
-        ? new CommandError(
+        ? new CliError(
             `${error.message}; nothing was changed. Check the log of Redis, which may need a larger client-output-buffer-limit, and run this command again`,
           )
         : error;
     if (error instanceof TransferEnded) return;
-    if (error instanceof CommandError)
-      throw new CommandError(`${error.message}\nkvorum: ${this.exitAdvice}`, { cause: error });
+    if (error instanceof CliError)
+      throw new CliError(`${error.message}\nkvorum: ${this.exitAdvice}`, { cause: error });
     if (!(error instanceof ConnectionLost || error instanceof Interrupted)) throw error;
     this.#reporter.warn(`${error.message}; retrying`);
     await sleep(RETRY_MS);

@@ -1,7 +1,7 @@
 /** Tells the operator about the progress and the problems of a live import or export. */
 import { type LeftOut, recordLeftOut } from '../files/load.ts';
 import { inflected } from '../files/plurals.ts';
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import type { Subject } from './cluster/left-out.ts';
 
 /** Shows a line to the operator. */
@@ -65,7 +65,7 @@ export class Reporter {
   /** Throws unless --lossy was passed. `subjects`: what may differ from now on. */
   leaveOut(what: string, subjects: readonly Subject[]): void {
     if (!this.#isLossy)
-      throw new CommandError(
+      throw new CliError(
         `the ${this.#direction} stopped at ${what}; run this command again with --lossy to skip such items`,
       );
     recordLeftOut(this.leftOut, what);
@@ -77,7 +77,7 @@ export class Reporter {
   /** Throws if too many were needed. */
   startFullCopy(): void {
     if (this.#fullCopies === FULL_COPIES_MAX)
-      throw new CommandError(
+      throw new CliError(
         `${FULL_COPIES_MAX} full copies in a row did not catch up; ${COPY_REMEDIES[this.#direction]}`,
       );
     this.keys = 0;

@@ -12,7 +12,7 @@
  *
  * `--abandon` leads from any phase to `idle`.
  */
-import { CommandError } from '../common/command-error.ts';
+import { CliError } from '../common/cli-error.ts';
 import { DIVERGED, type TransferPhase, transferPhaseOf } from '../store/shard/transfer-phase.ts';
 import { positionOf, type TransferStatus } from './cluster/copier.ts';
 
@@ -33,7 +33,7 @@ type Objection = (direction: Direction, status: TransferStatus | null) => string
 export class Interrupted extends Error {}
 
 /** Redis no longer holds the data set of the transfer, and the operator has to choose which side counts. */
-export class Diverged extends CommandError {
+export class Diverged extends CliError {
   readonly reason: string;
 
   constructor(reason: string, remedy: string) {
@@ -98,11 +98,11 @@ export function actionFor<Request extends keyof Actions>(
   status: TransferStatus | null,
 ): Actions[Request] {
   if (status?.isFinished === false && status.direction !== direction)
-    throw new CommandError(
+    throw new CliError(
       `${describe(status)} is in progress; end it with kvorum ${status.direction} --cutover or --abandon`,
     );
   const action: Actions[Request] | Objection = TABLE[request][phaseOf(direction, status)];
-  if (typeof action === 'function') throw new CommandError(action(direction, status));
+  if (typeof action === 'function') throw new CliError(action(direction, status));
   return action;
 }
 

@@ -5,7 +5,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { hostOf, inUrl, isLoopback } from '../../server/addresses.ts';
 import type { Config } from '../../server/config/config.ts';
 import type { ConfigFile } from '../../server/config/file.ts';
@@ -127,7 +127,7 @@ function notListening({ name, host }: Machine, address: string): string {
 }
 
 function rejectLine({ from }: AddressLine, mistake: string | null): void {
-  if (mistake !== null) throw new CommandError(`${from}: ${mistake}`);
+  if (mistake !== null) throw new CliError(`${from}: ${mistake}`);
 }
 
 function isSameHost(one: string, other: string): boolean {

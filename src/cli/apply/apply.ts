@@ -13,7 +13,7 @@
  * It records no progress. Every run derives its steps from the machines, so it also finishes an interrupted
  * one.
  */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { readDuration, readFlag, readPath } from '../../server/config/values.ts';
 import { readTimestamp } from '../backup/timestamp.ts';
 import { valueIn } from '../init/directives.ts';
@@ -23,7 +23,7 @@ import type { Revision } from '../init/revision.ts';
 import { DEFAULT_FOLDER } from '../options.ts';
 import { finalize } from '../shard/finalize.ts';
 import { shellWord } from '../shell-word.ts';
-import { throwCommandError } from '../system-error.ts';
+import { throwCliError } from '../system-error.ts';
 import { say } from '../visible.ts';
 import { type ChangePlan, changes, type Facts, isSharded, planChanges } from './change-plan.ts';
 import { checkAccess } from './client-access.ts';
@@ -64,15 +64,13 @@ export async function apply(flags: ApplyFlags): Promise<void> {
     return connection;
   };
   try {
-    const run = await prepare(flags, logIn)
-      .catch(throwCommandError)
-      .catch(withAdvice('No node was changed.'));
+    const run = await prepare(flags, logIn).catch(throwCliError).catch(withAdvice('No node was changed.'));
     if (flags.dryRun) return;
     const { source, nodes, transition, revision, preflight } = run;
-    const toShare = await recordRevision(source, nodes, transition.stages, revision).catch(throwCommandError);
+    const toShare = await recordRevision(source, nodes, transition.stages, revision).catch(throwCliError);
     try {
       await act(run)
-        .catch(throwCommandError)
+        .catch(throwCliError)
         .catch(withAdvice(wayBack(run)));
     } finally {
       if (toShare.length > 0 && !preflight.bootstraps)
@@ -87,7 +85,7 @@ async function prepare(flags: ApplyFlags, logIn: typeof SshConnection.open): Pro
   protectSecrets(readFlag('--dir', flags.dir, readPath), flags.dryRun);
   const timeoutMs = readFlag('--timeout', flags.timeout, readDuration);
   const until = flags.until === undefined ? null : readTimestamp(flags.until);
-  if (until !== null && flags.restore === undefined) throw new CommandError('--until needs --restore');
+  if (until !== null && flags.restore === undefined) throw new CliError('--until needs --restore');
   const source = await readSource(flags);
   const nodes = await survey(source, flags, logIn);
   const revision = checkRevision(source, nodes, flags.overwrite === true);
@@ -210,6 +208,6 @@ function wayBack({ facts, flags }: PlannedRun): string {
 
 function withAdvice(advice: string): (error: unknown) => never {
   return (error) => {
-    throw error instanceof CommandError ? new CommandError(`${error.message}\n${advice}`) : error;
+    throw error instanceof CliError ? new CliError(`${error.message}\n${advice}`) : error;
   };
 }

@@ -4,7 +4,7 @@
  */
 import { NO_BACKUPS } from '../../backup/errors.ts';
 import { isUrl } from '../../backup/location.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Finding } from '../../server/health/finding.ts';
 import { valueIn } from '../init/directives.ts';
 import type { NodeFiles } from '../init/generate.ts';
@@ -55,7 +55,7 @@ export async function tryBucket(node: SurveyedNode, release: string | null): Pro
   if (output === '') return;
   const { findings } = JSON.parse(output) as { readonly findings: readonly Finding[] };
   const failure = findings.find(({ topic, level }) => topic === 'backups' && level === 'error');
-  if (failure !== undefined) throw new CommandError(`${node.name}: ${failure.message}; ${failure.remedy}`);
+  if (failure !== undefined) throw new CliError(`${node.name}: ${failure.message}; ${failure.remedy}`);
 }
 
 /** The trial of a dry run, which only reads: a bucket with versions would keep even a removed test file. */
@@ -66,7 +66,7 @@ export async function listBucket(node: SurveyedNode): Promise<void> {
   // The command would otherwise fall back on the installed variables.
   const { output, hasFailed } = await runAsNode(node, command, { KVORUM_CONFIG: '/dev/null' });
   if (hasFailed && !output.includes(NO_BACKUPS))
-    throw new CommandError(`${node.name}: ${location} does not work: ${output.replace(/^kvorum: /, '')}`);
+    throw new CliError(`${node.name}: ${location} does not work: ${output.replace(/^kvorum: /, '')}`);
 }
 
 /** The output is empty if the command was not tried. */
@@ -82,7 +82,7 @@ async function runAsNode(
   if (output === undefined) return { output: '', hasFailed: false };
   const credentials = variables['AWS_SHARED_CREDENTIALS_FILE'] ?? '';
   if (HIDDEN_FILE.test(credentials) && !variables['AWS_ACCESS_KEY_ID'])
-    throw new CommandError(
+    throw new CliError(
       `${name}: the service can't read ${credentials}; move that file to a directory such as /etc/aws`,
     );
   return { output: output.trim(), hasFailed: code !== '0' };

@@ -1,8 +1,8 @@
 /** Decides, without any I/O, what a run changes in the cluster and which of that needs consent. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { evictsKeys } from '../../server/cluster/declarations.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { nodeNameOf } from '../../server/reports/node-name.ts';
 import type { MemberStatus } from '../../server/reports/status.ts';
 import type { NodeFiles } from '../init/generate.ts';
@@ -35,14 +35,14 @@ export interface ChangePlan {
   readonly earlyChanges: Differences;
 }
 
-/** Throws a {@link CommandError} if no consent could make the change safe. */
+/** Throws a {@link CliError} if no consent could make the change safe. */
 export function planChanges(facts: Facts): ChangePlan {
   const { nodes, view, transition } = facts;
   const changesPassword = changes(nodes, (files) => files['password']?.trim());
   const obstacle = obstacleOf(facts, changesPassword);
-  if (obstacle !== null) throw new CommandError(obstacle);
+  if (obstacle !== null) throw new CliError(obstacle);
   const { costs, logins, obstacles } = risksOf(facts);
-  if (obstacles.length > 0) throw new CommandError(obstacles.join('\n'));
+  if (obstacles.length > 0) throw new CliError(obstacles.join('\n'));
 
   const differences = facts.differences ?? [];
   const earlyChanges = differences.filter(({ change }) => changesPassword && change === 'password');
@@ -207,7 +207,7 @@ function overcommitOn({ name, files, installed }: SurveyedNode): string[] {
   const wanted = memoryOf(files, memoryBytes);
   return wanted > memoryBytes && wanted !== memoryOf(installed.files, memoryBytes)
     ? [
-        `${name} may use ${sizeOf(wanted)} of memory, but its machine has ${sizeOf(memoryBytes)}: the system would kill the node before it is full`,
+        `${name} may use ${sizeText(wanted)} of memory, but its machine has ${sizeText(memoryBytes)}: the system would kill the node before it is full`,
       ]
     : [];
 }

@@ -8,7 +8,7 @@ import { hash } from 'node:crypto';
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { encodeCommand } from '../../formats/encode-command.ts';
 import { utf8Of } from '../../formats/text.ts';
 import { nameOf } from '../../resp-client/address.ts';

@@ -1,6 +1,6 @@
 /** Which changes need the operator's consent, and how it is given. */
 import { createInterface } from 'node:readline/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Harm } from '../../server/config/change-costs.ts';
 import { visible } from '../visible.ts';
 import type { ApplyFlags } from './flags.ts';
@@ -108,7 +108,7 @@ export class Consent {
     const answer = this.#hasFlag(topic) ? null : await this.#ask(text);
     const outcome = outcomeOf(topic, this.#flags, answer);
     if (outcome === 'stop')
-      throw new CommandError(
+      throw new CliError(
         answer === null
           ? `${effects.join('\n')}\nTo agree, pass ${optionFor(topic)}.`
           : 'the run was cancelled',

@@ -1,7 +1,7 @@
 /** The running cluster, as `kvorum apply` sees it through the HTTP ports of the nodes. */
 import { text as textOf } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { EncodedState } from '../../server/cluster/declarations.ts';
 import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
@@ -97,7 +97,7 @@ export class LiveCluster {
       differences = await this.declare([]);
       return null;
     }, ELECTION_MS_MAX);
-    if (problem !== null) throw new CommandError(problem);
+    if (problem !== null) throw new CliError(problem);
     return differences;
   }
 
@@ -110,9 +110,9 @@ export class LiveCluster {
       body,
       timeoutMs: ELECTION_MS_MAX,
     });
-    if (response instanceof RpcError) throw new CommandError(`${url}: ${response.message}`);
+    if (response instanceof RpcError) throw new CliError(`${url}: ${response.message}`);
     if (response.status === 404) return null;
-    if (response.status !== 200) throw new CommandError(`${url}: ${rejectionOf(response)}`);
+    if (response.status !== 200) throw new CliError(`${url}: ${rejectionOf(response)}`);
     const { differences, state = null } = response.body as DeclarationsResponse;
     this.state = state;
     return differences.map((each) => ({
@@ -136,21 +136,21 @@ export class LiveCluster {
     return Promise.any(views).catch(() => null);
   }
 
-  /** Sends a request to the leader. Throws a {@link CommandError} unless it succeeds. */
+  /** Sends a request to the leader. Throws a {@link CliError} unless it succeeds. */
   async ask(method: 'POST' | 'PATCH' | 'DELETE', path: string, body?: object): Promise<unknown> {
     return ask(this.target, method, path, body, [await this.leaderUrl()]);
   }
 
   async leaderUrl(): Promise<string> {
     const view = await this.view();
-    if (view === null) throw new CommandError('the cluster has no leader');
+    if (view === null) throw new CliError('the cluster has no leader');
     // The address in the log may be outdated.
     const logged = view.members.flatMap(({ self, url }) => (self ? url : []));
     const candidates = [...new Set([...this.target.urls, ...logged])].map(async (url) =>
       (await statusAt(url))?.id === view.node ? url : Promise.reject(new Error('another node')),
     );
     return Promise.any(candidates).catch(() => {
-      throw new CommandError(`this machine can't reach the leader, ${view.node}`);
+      throw new CliError(`this machine can't reach the leader, ${view.node}`);
     });
   }
 }
@@ -176,8 +176,8 @@ async function usageAt(
   return Object.values(usage).some(Number.isNaN) ? null : usage;
 }
 
-export function noRouteError(name: string, reason: string): CommandError {
-  return new CommandError(
+export function noRouteError(name: string, reason: string): CliError {
+  return new CliError(
     `${name} is serving, but this machine gets no status from it (${reason}); unless its process hangs, open its HTTP port to this machine, or set AllowTcpForwarding in its sshd. If its certificate has expired, run kvorum init --renew`,
   );
 }
@@ -195,7 +195,7 @@ export async function obstacleAt(url: string): Promise<string | null> {
 }
 
 /**
- * Polls until `obstacle` returns `null`. A {@link CommandError} counts as an obstacle. Returns the last one
+ * Polls until `obstacle` returns `null`. A {@link CliError} counts as an obstacle. Returns the last one
  * if the time is up.
  */
 export async function waitUntilClear(
@@ -205,7 +205,7 @@ export async function waitUntilClear(
   const start = performance.now();
   for (let reportedAt = start; ; await sleep(POLL_MS)) {
     const found = await obstacle().catch((error: unknown) => {
-      if (error instanceof CommandError && !(error instanceof ConnectionLost)) return error.message;
+      if (error instanceof CliError && !(error instanceof ConnectionLost)) return error.message;
       throw error;
     });
     const now = performance.now();

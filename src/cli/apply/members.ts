@@ -1,5 +1,5 @@
 /** Brings the cluster's list of members in line with the folder. New nodes join by themselves. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { MEMBERS_PATH } from '../../server/cluster/membership.ts';
 import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { say } from '../visible.ts';
@@ -55,6 +55,6 @@ export class Members {
       await this.#cluster.ask('DELETE', `${MEMBERS_PATH}/${id}`);
       return 'the removal is not complete';
     }, ELECTION_MS_MAX);
-    if (problem !== null) throw new CommandError(`${nodeNameOf(id)} was not removed: ${problem}`);
+    if (problem !== null) throw new CliError(`${nodeNameOf(id)} was not removed: ${problem}`);
   }
 }

@@ -1,5 +1,5 @@
 /** Keeps an outdated copy of the folder from undoing a colleague's changes. See `init/revision.ts`. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { directivesIn, valueIn } from '../init/directives.ts';
 import type { Folder } from '../init/folder.ts';
 import type { NodeFiles } from '../init/generate.ts';
@@ -35,7 +35,7 @@ export function checkRevision(
     say(`This run undoes another copy's changes of ${outdated.join(', ')}.`);
   if (outdated.length === 0 || overwrites) return next;
   const baseFiles = new Set(outdated.map((name) => BASE_FILES[groupOf(name)]));
-  throw new CommandError(
+  throw new CliError(
     `this copy of the folder is outdated: another has changed ${outdated.join(', ')}. Take those changes and ${[...baseFiles].join(' and ')} from that copy, or pass --overwrite to undo them; see docs/operations/changes.md`,
   );
 }
@@ -81,7 +81,7 @@ export function rejectUnrecordedChanges(
       : file,
   );
   if (foreign.length > 0)
-    throw new CommandError(
+    throw new CliError(
       `${name} got its ${foreign.join(', ')} from another copy of this folder, so this one may be outdated; use that copy, or pass --overwrite`,
     );
 }

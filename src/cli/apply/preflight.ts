@@ -1,5 +1,5 @@
 /** Lets `install.sh` validate the files and the release on a machine, without changing its node. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { listBucket, needsTrial, tryBucket } from './backup-trial.ts';
 import type { ApplyFlags } from './flags.ts';
 import type { Statuses } from './live-cluster.ts';
@@ -64,7 +64,7 @@ export class Preflight {
 
   rejectEdits(): void {
     if ([...this.checked.values()].some(({ report }) => report.edited.length > 0))
-      throw new CommandError(
+      throw new CliError(
         "files on the machines have edits, which would be lost; make the same edits in the operator's folder, or pass --overwrite",
       );
   }

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { packageFile } from '../../server/package-files.ts';
 import type { StatusReply } from '../node-report.ts';
 import { say } from '../visible.ts';
@@ -18,7 +18,7 @@ export function readRelease(given: string): Buffer | string {
   const stats = statSync(given, { throwIfNoEntry: false });
   if (stats?.isFile() === true && stats.size > 0) return readFileSync(given);
   if (/^\d+\.\d+\.\d+[\w.-]*$/.test(given)) return given;
-  throw new CommandError(`--release: ${given} is neither an archive nor a version such as 0.9.0`);
+  throw new CliError(`--release: ${given} is neither an archive nor a version such as 0.10.0`);
 }
 
 /** Returns the archive for machines without kvorum: the release of the others, or else this program's own. */
@@ -31,7 +31,7 @@ export async function archiveForNewMachines(nodes: readonly SurveyedNode[]): Pro
   }
   const root = resolve(packageFile('..'));
   if (!existsSync(join(root, 'libexec/node')) || nodes.some(({ installed }) => installed.program !== null))
-    throw new CommandError('a machine does not have kvorum yet; pass its archive with --release');
+    throw new CliError('a machine does not have kvorum yet; pass its archive with --release');
   // The operator's folder may be in this directory, and its secrets must stay here.
   const { files } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { files: string[] };
   const entries = [...new Set([...ARCHIVE_ENTRIES, ...files])].filter((name) => existsSync(join(root, name)));
@@ -43,7 +43,5 @@ export async function archiveForNewMachines(nodes: readonly SurveyedNode[]): Pro
 export function checkDowngrade(release: string, { version, upgrade }: StatusReply): void {
   const seriesOf = (text: string): string => text.split('.', 2).join('.');
   if (upgrade === null && seriesOf(release).localeCompare(seriesOf(version), 'en', { numeric: true }) < 0)
-    throw new CommandError(
-      `the upgrade to ${version} is finalized, so ${release} can't read the data any more`,
-    );
+    throw new CliError(`the upgrade to ${version} is finalized, so ${release} can't read the data any more`);
 }

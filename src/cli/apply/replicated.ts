@@ -1,5 +1,5 @@
 /** Applies the settings and users that the cluster replicates. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { say } from '../visible.ts';
 import { groupsOf, questionOnDifferences, updatesIn } from './change-plan.ts';
 import type { Consent } from './consent.ts';
@@ -11,7 +11,7 @@ export async function resolve(cluster: Cluster, differences: Differences): Promi
   if (differences.length === 0) return;
   const texts = differences.map(({ text }) => text);
   const left = ((await cluster.declare(texts)) ?? differences).find(({ text }) => texts.includes(text));
-  if (left !== undefined) throw new CommandError(`the cluster has not taken a change: ${left.text}`);
+  if (left !== undefined) throw new CliError(`the cluster has not taken a change: ${left.text}`);
   for (const { action } of differences) say(`Done: ${action}`);
 }
 

@@ -4,7 +4,7 @@
 import { posix } from 'node:path';
 import { timeText } from '../../backup/catalogue.ts';
 import { NO_BACKUPS } from '../../backup/errors.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { say } from '../visible.ts';
 import type { SurveyedNode } from './survey.ts';
 
@@ -36,14 +36,14 @@ export async function chooseCopy(
     .sort((one, other) => endOf(other) - endOf(one));
   const [newest] = copies;
   if (newest === undefined)
-    throw new CommandError(
+    throw new CliError(
       all.length === 0
         ? 'no machine has a backup; mount the backup location, or copy the backups into it'
         : 'none of these backups matches; correct --until or the id after --restore',
     );
   // The newest may be those of an empty cluster, or of one that shares the storage.
   if (new Set(copies.map(clusterOf)).size > 1)
-    throw new CommandError(
+    throw new CliError(
       `there are backups of several clusters; choose one, such as the newest with --restore ${clusterOf(newest)}`,
     );
   say(`The restore uses ${newest.path} on ${newest.node.name}.`);
@@ -62,9 +62,9 @@ async function copiesOn(node: SurveyedNode): Promise<Copy[]> {
     const { archives } = JSON.parse(output.toString()) as { archives: readonly Omit<Copy, 'node'>[] };
     return archives.filter(({ ranges }) => ranges.length > 0).map((archive) => ({ ...archive, node }));
   } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
+    if (!(error instanceof CliError)) throw error;
     if (!error.message.includes(NO_BACKUPS))
-      throw new CommandError(
+      throw new CliError(
         `${error.message}; its backups may be the newest, so repair that, or pass --skip ${node.name}`,
       );
     say(`  ${node.name}: no backups`);

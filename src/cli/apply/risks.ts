@@ -12,7 +12,7 @@ import {
 } from '../../server/config/change-costs.ts';
 import type { ConfigFile } from '../../server/config/file.ts';
 import { readOne } from '../../server/config/read.ts';
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { valueIn } from '../init/directives.ts';
 import type { Differences, Statuses } from './live-cluster.ts';
 import { dataBytesFitting, memoryOf, type MemoryUse } from './memory-fit.ts';
@@ -154,7 +154,7 @@ function memoryShortageOn(
   const mayBeSet = (setting: string): boolean =>
     [files, installed.files].some((each) => valueIn(each['kvorum.conf'], setting) !== null) ||
     differences?.some(({ text }) => text.startsWith(`${setting} `)) === true;
-  const subject = `with ${sizeOf(after)} of memory, a node`;
+  const subject = `with ${sizeText(after)} of memory, a node`;
   if (memory === null)
     return mayBeSet('maxmemory-policy')
       ? `${subject} may evict keys; no node is serving, so the size of the data is unknown`
@@ -167,5 +167,5 @@ function memoryShortageOn(
   const fitting = dataBytesFitting(after, memory, mayBeSet('maxmemory'));
   return memory.dataBytes <= fitting
     ? null
-    : `${subject} holds about ${sizeOf(fitting)} of data, but there are ${sizeOf(memory.dataBytes)}: keys would be evicted, or writes rejected`;
+    : `${subject} holds about ${sizeText(fitting)} of data, but there are ${sizeText(memory.dataBytes)}: keys would be evicted, or writes rejected`;
 }

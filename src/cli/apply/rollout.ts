@@ -1,7 +1,7 @@
 /** Installs files on one machine at a time, and keeps a majority of the voters running. */
 import { X509Certificate } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { valueIn } from '../init/directives.ts';
 import { digestOf, type NodeFiles } from '../init/generate.ts';
@@ -124,7 +124,7 @@ export class Rollout {
       Math.min(timeoutMs, GRACE_MS),
     );
     if (alarms !== null)
-      throw new CommandError(
+      throw new CliError(
         `there is a new alarm after the change of ${node.name}: ${alarms}\nAnother run would continue despite this alarm.`,
       );
   }
@@ -154,7 +154,7 @@ export class Rollout {
     }, timeoutMs);
     if (unreachable.since < Infinity) throw noRouteError(name, unreachable.reason);
     if (problem !== null)
-      throw new CommandError(`${name} is not ready: ${problem}. See journalctl -u kvorum on ${host}`);
+      throw new CliError(`${name} is not ready: ${problem}. See journalctl -u kvorum on ${host}`);
   }
 
   /** Waits until the cluster can do without the node. */
@@ -182,7 +182,7 @@ export class Rollout {
       Math.min(timeoutMs, ELECTION_MS_MAX),
     );
     if (problem !== null)
-      throw new CommandError(
+      throw new CliError(
         `${node.name} was not restarted, because ${problem}; --allow-downtime restarts it anyway`,
       );
   }

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { Declarations } from '../../server/cluster/declarations.ts';
 import { catalogue } from '../../server/commands/table.ts';
 import { type ConfigFile, type FileValue, readConfigFile } from '../../server/config/file.ts';
@@ -66,12 +66,12 @@ export async function readSource({ dir, overwrite, dryRun }: ApplyFlags): Promis
   const folder = new Folder(readFlag('--dir', dir, readPath), overwrite);
   const plan = openPlan(folder);
   if (plan.nodes.length === 0)
-    throw new CommandError('cluster.json lists no node; add one with kvorum init --add');
+    throw new CliError('cluster.json lists no node; add one with kvorum init --add');
   generateAll(folder, plan, 'apply');
   if (!dryRun) await folder.write();
   for (const text of [...(dryRun ? [] : folder.notes), ...editNotes(folder)]) note(`kvorum: ${text}`);
   if (!overwrite && folder.edited.some((name) => !name.startsWith('operator/')))
-    throw new CommandError('the edits of generated files would be lost; --overwrite discards them');
+    throw new CliError('the edits of generated files would be lost; --overwrite discards them');
   reportUnknownFiles(folder, plan);
   checkVariables(folder);
   const { nodes, declared } = await onDisk(folder, plan, (sources) => readNodes(folder, sources, plan));
@@ -111,7 +111,7 @@ function readNodes(folder: Folder, sources: Folder, plan: Plan): Pick<Source, 'n
     const backupTo = valueIn(files['kvorum.conf'], 'backup-to');
     if (backupTo !== null && !isUrl(backupTo)) readFlag('backup-to', backupTo, readBackupLocation);
     if (HIDDEN_FROM_SERVICE.test(dataDirIn(files['kvorum.conf'])))
-      throw new CommandError(
+      throw new CliError(
         `data-dir: the service can't keep data in ${dataDirIn(files['kvorum.conf'])}; use a directory such as /srv/kvorum`,
       );
     return { ...node, ...addresses, url: urlOf(plan, node.host), files };
@@ -128,7 +128,7 @@ function reportUnknownFiles(folder: Folder, plan: Plan): void {
   for (const name of unknownFiles(folder, plan)) {
     const text = `${folder.pathOf(name)} would be ignored; docs/operations/setup.md lists the files that count`;
     if (/^operator\/\w.*\.(?:conf|acl)$/i.test(name))
-      throw new CommandError(`${text}. If its node was removed, delete it`);
+      throw new CliError(`${text}. If its node was removed, delete it`);
     note(`kvorum: warning: ${text.replace('would be', 'is')}`);
   }
 }
@@ -142,29 +142,29 @@ function withSecretUsers(folder: Folder, settings: ConfigFile): ConfigFile {
   const lines = directivesIn(folder.find(USERS_FILE));
   if (lines.length === 0) return settings;
   if (!lines.every((line) => subjectOf(line).startsWith('user ')))
-    throw new CommandError(`${path}: every line must begin with "user"; move settings to kvorum.conf`);
+    throw new CliError(`${path}: every line must begin with "user"; move settings to kvorum.conf`);
   const { users } = readConfigFile(path);
   for (const [name, { location }] of users)
     if (settings.users.has(name))
-      throw new CommandError(`${location}: kvorum.conf has this user too; keep one of the lines`);
+      throw new CliError(`${location}: kvorum.conf has this user too; keep one of the lines`);
   return { ...settings, users: new Map([...settings.users, ...users]) };
 }
 
 function checkVariables(folder: Folder): void {
   const line = shellLineIn(folder.find('operator/kvorum.env') ?? '');
   if (line > 0)
-    throw new CommandError(
+    throw new CliError(
       `${folder.pathOf('operator/kvorum.env')}:${line}: systemd can't read this line; write one NAME=value on each line, without export`,
     );
   const lines = folder.find('operator/kvorum.env')?.split('\n') ?? [];
   const commented = 1 + lines.findIndex((each) => TRAILING_COMMENT.test(each));
   if (commented > 0)
-    throw new CommandError(
+    throw new CliError(
       `${folder.pathOf('operator/kvorum.env')}:${commented}: systemd would read the comment as a part of the value; move it to a line of its own, or quote a value that contains " #"`,
     );
   const [variable] = /(?<=^\s*)KVORUM_\w+/m.exec(folder.find('operator/kvorum.env') ?? '') ?? [];
   if (variable !== undefined)
-    throw new CommandError(
+    throw new CliError(
       `${folder.pathOf('operator/kvorum.env')} sets ${variable}; move that setting to kvorum.conf`,
     );
 }
@@ -172,9 +172,7 @@ function checkVariables(folder: Folder): void {
 function readSettings(folder: Folder, name: string): ConfigFile {
   for (const subject of directivesIn(folder.find(name)).map(subjectOf))
     if (REJECTED.has(subject))
-      throw new CommandError(
-        `${folder.pathOf(name)}: remove the directive ${subject}; ${REJECTED.get(subject)}`,
-      );
+      throw new CliError(`${folder.pathOf(name)}: remove the directive ${subject}; ${REJECTED.get(subject)}`);
   return readConfigFile(folder.pathOf(name));
 }
 
@@ -189,7 +187,7 @@ function checkNode(
   const own = folder.find(ownFile) === null ? null : readSettings(folder, ownFile);
   const [replicated] = [...(own?.settings.values() ?? []), ...(own?.users.values() ?? [])];
   if (replicated !== undefined)
-    throw new CommandError(
+    throw new CliError(
       `${replicated.location}: this line applies to the whole cluster; move it to kvorum.conf`,
     );
   const generated = directivesIn(files['node.conf'])
@@ -202,7 +200,7 @@ function checkNode(
   for (const [flag, file] of Object.entries(FILE_SETTINGS)) {
     const value = values.get(flag);
     if (value?.text !== resolve(folder.dir, 'operator', file))
-      throw new CommandError(
+      throw new CliError(
         `${value?.from ?? shared.path}: use the line "${flag === file ? `${flag}-file` : flag} ${file}", and change that file instead`,
       );
     // The path of the operator's folder need not be valid as a setting.
@@ -210,6 +208,6 @@ function checkNode(
   }
   const config = readConfig({}, {}, { ...shared, values });
   if (config.id !== 'auto' || !config.requireBootstrapMarker)
-    throw new CommandError(`${shared.path}: keep the lines "id auto" and "require-bootstrap-marker yes"`);
+    throw new CliError(`${shared.path}: keep the lines "id auto" and "require-bootstrap-marker yes"`);
   return addressesIn(config, values);
 }

@@ -16,7 +16,7 @@ import { createInterface } from 'node:readline';
 import { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { shellWord } from '../shell-word.ts';
 import { note, visible } from '../visible.ts';
 
@@ -65,8 +65,8 @@ const SESSION = [
 ].join('; ');
 
 /** The machine is down, or its address is wrong. */
-export class Unreachable extends CommandError {}
-export class ConnectionLost extends CommandError {}
+export class Unreachable extends CliError {}
+export class ConnectionLost extends CliError {}
 
 export class SshConnection {
   readonly host: string;
@@ -148,7 +148,7 @@ export class SshConnection {
     if (code === '0') return output;
     // A shell whose input has timed out responds before it exits.
     if (input.length > 0) await this.checkLock();
-    throw new CommandError(`${this.host}: ${errors.trim() || 'the command has failed'}`);
+    throw new CliError(`${this.host}: ${errors.trim() || 'the command has failed'}`);
   }
 
   /** Returns a TCP connection from the machine to an address. It ends without data if that is refused. */
@@ -199,18 +199,18 @@ export class SshConnection {
 }
 
 /** `messages`: what ssh has printed, which the operator has seen. */
-export function loginError(host: string, exitCode: number | null, messages: string): CommandError {
+export function loginError(host: string, exitCode: number | null, messages: string): CliError {
   if (exitCode === LOCK_FAILURE)
-    return new CommandError(
+    return new CliError(
       `another run is still active on ${host}; try again later, or end it there with fuser -k ${LOCK_PATH}`,
     );
   if (exitCode !== SSH_FAILURE)
-    return new CommandError(
+    return new CliError(
       `no root shell started on ${host}; log in as root, or allow sudo without a password or a terminal`,
     );
   return NETWORK_FAILURE.test(messages) && !/permission denied|host key/i.test(messages)
     ? new Unreachable(`ssh can't reach ${host}`)
-    : new CommandError(
+    : new CliError(
         `ssh can't log in to ${host}; make "ssh ${host}" work, with the user and the key in ~/.ssh/config`,
       );
 }
@@ -228,7 +228,7 @@ function loginOptions(configuration: string): string[] {
 async function configurationOf(host: string): Promise<string> {
   const ssh = spawn('ssh', ['-T', '-G', '--', host], { stdio: ['ignore', 'pipe', 'inherit'] });
   const [output] = await Promise.all([text(ssh.stdout), once(ssh, 'close')]).catch((error: Error) => {
-    throw new CommandError(`ssh can't be started (${error.message}); install the client of OpenSSH`);
+    throw new CliError(`ssh can't be started (${error.message}); install the client of OpenSSH`);
   });
   return output;
 }

@@ -1,7 +1,7 @@
 /** Defines the subcommands `backup` and `restore`. Their code is loaded only when they run. */
 import { Command, Option } from 'commander';
 import { SETTINGS } from '../../server/config/config.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { httpUrlOf } from '../../server/addresses.ts';
 import { jsonOption, optionOf, type PrepareProcess } from '../options.ts';
 import { DEFAULT_ADDRESSES } from '../target/defaults.ts';
@@ -18,7 +18,7 @@ import {
   prepareSource,
   type SourceFlags,
 } from './source.ts';
-import { throwCommandError } from '../system-error.ts';
+import { throwCliError } from '../system-error.ts';
 
 const DEFAULT_URL = httpUrlOf(DEFAULT_ADDRESSES.http);
 
@@ -47,7 +47,7 @@ export function backupCommand(prepare: PrepareProcess): Command {
       const { direct = false, shard, json } = flags;
       const { urls, login } = await operatorTargetOf(flags);
       const { secret, user, password } = login;
-      await download(file, { urls, secret, user, password, direct, shard, json }).catch(throwCommandError);
+      await download(file, { urls, secret, user, password, direct, shard, json }).catch(throwCliError);
     });
   withTargetOptions(backup);
   // `backup` takes its options from anywhere in the command line, including the `--json` of its subcommands.
@@ -58,7 +58,7 @@ export function backupCommand(prepare: PrepareProcess): Command {
     .action(async (locations: string[], flags: SourceFlags) => {
       const source = await prepareSource(locations, flags, findInstalledNode(locations.length > 0), prepare);
       const { verify } = await import('./verbs.ts');
-      await verify(source, backup.opts()).catch(throwCommandError);
+      await verify(source, backup.opts()).catch(throwCliError);
     });
   backup
     .command('list')
@@ -71,7 +71,7 @@ export function backupCommand(prepare: PrepareProcess): Command {
       // Only a new process reads NODE_EXTRA_CA_CERTS.
       if (adoptS3Variables([location], installed)) await prepare(null);
       const { list } = await import('./verbs.ts');
-      await list(location, backup.opts()).catch(throwCommandError);
+      await list(location, backup.opts()).catch(throwCliError);
     });
   return backup;
 }
@@ -98,14 +98,14 @@ export function restoreCommand(prepare: PrepareProcess): Command {
     .action(async (locations: string[], flags: RestoreFlags) => {
       const { shard = null, merge: merges = false } = flags;
       const mainUrl = flags.mainUrl === undefined ? null : readUrl('--main-url', flags.mainUrl);
-      if (mainUrl !== null && shard === null) throw new CommandError('--main-url needs --shard');
+      if (mainUrl !== null && shard === null) throw new CliError('--main-url needs --shard');
       const installed = findInstalledNode(locations.length > 0 && flags.dataDir !== undefined);
       const source = await prepareSource(locations, flags, installed, prepare);
       const { destinationOf } = await import('./destination.ts');
       const { restore } = await import('./verbs.ts');
       const destination = await destinationOf(flags, installed);
       await restore(source, { ...destination, shard, mainUrl, merges, json: flags.json }).catch(
-        throwCommandError,
+        throwCliError,
       );
     });
 }

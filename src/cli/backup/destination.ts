@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { restoreInto } from '../../backup/restore.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Address, connectTo, nameOf } from '../../resp-client/address.ts';
 import { hostOf, httpUrlOf, portOf } from '../../server/addresses.ts';
 import { freshId } from '../../server/reports/node-name.ts';
@@ -37,7 +37,7 @@ export async function destinationOf(
   const directory = readOne('dataDir', textOf('dataDir', installed?.dataDir), process.env);
   const own = ifOwnerOf(directory ?? undefined, installed);
   const id = readOne('id', textOf('id', own?.id), process.env);
-  if (directory === null || id === null) throw new CommandError('restore needs --data-dir and --id');
+  if (directory === null || id === null) throw new CliError('restore needs --data-dir and --id');
   const url =
     readOne('httpUrl', flags.httpUrl, process.env) ??
     (own === null ? httpUrlOf(DEFAULT_ADDRESSES.http) : memberUrlOf(own));
@@ -56,7 +56,7 @@ async function requireStopped(directory: string, address: Address): Promise<void
   const socket = await connectTo(address, AbortSignal.timeout(CONNECT_MS_MAX)).catch(() => null);
   if (socket === null) return;
   socket.destroy();
-  throw new CommandError(
+  throw new CliError(
     `${directory} belongs to a node that is running at ${nameOf(address)}; stop it first, for example with systemctl stop kvorum`,
   );
 }

@@ -9,7 +9,7 @@ import { lstat, mkdtemp, rename, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { timeText } from '../../backup/catalogue.ts';
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { FileCheck, type Header } from '../../backup/file.ts';
 import { isUrl } from '../../backup/location.ts';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
@@ -21,7 +21,7 @@ import type { NodeStatus } from '../../server/reports/status.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import { ADDRESS_REMEDY } from '../../resp-client/address.ts';
 import type { ClusterTarget } from '../cluster.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { shardsOf } from '../shard/follow.ts';
 import { userHeaders } from '../target/login.ts';
 import { JSON_NEEDS_FILE, openOutput } from '../transfer/export.ts';
@@ -50,10 +50,10 @@ export interface DownloadOptions extends ClusterTarget, JsonFlag {
 }
 
 /** The node holds only one shard, but the whole cluster was requested. */
-class OtherShard extends CommandError {}
+class OtherShard extends CliError {}
 
 /** An attempt to back up all shards has failed, but the next one may succeed. */
-class TryAgain extends CommandError {}
+class TryAgain extends CliError {}
 
 /** A backup whose point in time is fixed, and whose bytes have not been read yet. */
 interface OpenBackup {
@@ -70,24 +70,24 @@ interface Written {
 }
 
 export async function download(file: string, options: DownloadOptions): Promise<void> {
-  if (file === '-' && options.json === true) throw new CommandError(JSON_NEEDS_FILE);
+  if (file === '-' && options.json === true) throw new CliError(JSON_NEEDS_FILE);
   if (file === '-' && process.stdout.isTTY)
-    throw new CommandError('a backup is binary data; specify a file name, or pipe the output');
+    throw new CliError('a backup is binary data; specify a file name, or pipe the output');
   if (isUrl(file))
-    throw new CommandError(
+    throw new CliError(
       `${file}: is not a file path; to back up to s3://, start the nodes with --backup-to, or use - and pipe the output`,
     );
   if (file !== '-' && (await lstat(file).catch(() => null))?.isDirectory() === true)
-    throw new CommandError(
+    throw new CliError(
       `${file}: this directory exists; specify a new name, such as ${join(file, 'today')}. The backup of one shard is a file, and that of several a new directory`,
     );
   const given = options.urls;
   if (options.shard !== undefined) {
     const shards = await shardsAt(given, options);
     const shard = shards.find(({ name }) => name === options.shard);
-    if (shards.length === 1) throw new CommandError('this cluster has one shard; omit --shard');
+    if (shards.length === 1) throw new CliError('this cluster has one shard; omit --shard');
     if (shard === undefined)
-      throw new CommandError(
+      throw new CliError(
         `--shard: there is no shard ${options.shard}; the shards are ${shards.map(({ name }) => name).join(', ')}`,
       );
     const sources = await sourcesOf(shard.urls, given, options);
@@ -134,7 +134,7 @@ async function downloadShards(
   options: DownloadOptions,
 ): Promise<void> {
   if (path === '-' || (await lstat(path).catch(() => null)) !== null)
-    throw new CommandError(
+    throw new CliError(
       `${path}: this cluster has several shards, and its backup is a directory with a file for each; specify a path that does not exist yet, or back up one shard with --shard`,
     );
   for (let attempt = 1; ; attempt++) {
@@ -162,7 +162,7 @@ async function downloadShards(
     } catch (error) {
       if (!(error instanceof TryAgain)) throw error;
       if (attempt === ATTEMPTS_MAX)
-        throw new CommandError(
+        throw new CliError(
           `${error.message}; see kvorum shard status; no backup was written in ${attempt} attempts`,
         );
     } finally {
@@ -229,7 +229,7 @@ async function lockAllSlots(
     }
   }
   const down = shards.find(({ state, slotCount }) => state === 'unreachable' && slotCount > 0);
-  throw new CommandError(
+  throw new CliError(
     down === undefined
       ? ['the slots could not be locked:', ...problems].join('\n')
       : `no backup of the shard ${down.name}:\n${problems.join('\n')}; ${START_SHARD}`,
@@ -287,7 +287,7 @@ async function shardsAt(
   // the removed one until it is complete.
   const first = shards[0]?.urls ?? [];
   if ((await ask(first)).shards.some(({ name }) => name === removed.name)) return shards;
-  throw new CommandError(
+  throw new CliError(
     `the shard ${removed.name} was removed, and has no keys; connect to the cluster with --url ${first.join()}`,
   );
 }
@@ -378,7 +378,7 @@ async function firstBackup(
       problems.push(`${url}: ${error.message}; ${remedy}`);
     }
   }
-  throw new CommandError(problems.join('\n'));
+  throw new CliError(problems.join('\n'));
 }
 
 /** Messages that replace the node's own on the command line, by error code. */
@@ -400,7 +400,7 @@ async function* withDownloadErrors(
   try {
     yield* pieces;
   } catch (error) {
-    throw new CommandError(
+    throw new CliError(
       `${url}: the download was interrupted (${messageOf(error)}); check the log of that node, and try again`,
     );
   }

@@ -1,7 +1,7 @@
 /** Finds the backup that a command reads, and prepares this process to load it. */
 import type { Option } from 'commander';
 import { isUrl } from '../../backup/location.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { SETTINGS } from '../../server/config/config.ts';
 import { optionOf, type PrepareProcess, prepareWith } from '../options.ts';
 import { type InstalledNode, missingWithoutNode } from '../target/installed-node.ts';
@@ -52,7 +52,7 @@ export async function prepareSource(
 export function backupLocationOf(node: InstalledNode | null): string {
   if (node === null) throw missingWithoutNode('a backup or its location');
   if (node.backupTo === null)
-    throw new CommandError(`${node.path} has no backup-to; specify a backup or its location`);
+    throw new CliError(`${node.path} has no backup-to; specify a backup or its location`);
   return node.backupTo;
 }
 

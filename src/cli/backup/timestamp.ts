@@ -1,5 +1,5 @@
 /** Parses the argument of `--until`. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 
 const TIMESTAMP = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d:?\d\d)$/;
 /** The time of a line in a JSON log, and in a text log, which has local time. */
@@ -17,7 +17,7 @@ export function readTimestamp(text: string): number {
   const ms = Date.parse(`${day}T${time}${zone}`);
   // `Date.parse` accepts 30 February as a day in March.
   if (!Number.isNaN(ms) && new Date(day).toISOString().startsWith(day)) return ms;
-  throw new CommandError(
+  throw new CliError(
     `--until: ${JSON.stringify(text)} is not a time with a time zone; use for example 2026-03-01T14:30:00Z or 2026-03-01T15:30:00+01:00, or the time of a log line`,
   );
 }

@@ -13,7 +13,7 @@ import { abortPreparesWithoutWrites } from '../../backup/settle.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import { holdsShards, sourcesByCluster, withShardSources } from '../../backup/shard-sources.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { counted } from '../../files/plurals.ts';
 import { type JsonFlag, print } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
@@ -123,7 +123,7 @@ async function loadShard(
 ): Promise<Restored> {
   const [first, ...others] = cut.names;
   if (mainUrl === null && others.includes(name))
-    throw new CommandError(`--shard ${name} needs --main-url: the --http-url of the restored shard ${first}`);
+    throw new CliError(`--shard ${name} needs --main-url: the --http-url of the restored shard ${first}`);
   const firstUrl = name === first ? node.url : (mainUrl ?? '');
   const loaded = await cut.loadAsShard(name, firstUrl);
   const until = cut.until === null ? '' : ` --until ${timeText(cut.until)}`;
@@ -148,7 +148,7 @@ function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>)
 
 export async function list(location: string, flags: JsonFlag): Promise<void> {
   if ((await stat(location).catch(() => null))?.isFile() === true)
-    throw new CommandError(
+    throw new CliError(
       `${location}: is a file, not the --backup-to location of a node; to see what a backup holds, run kvorum backup verify ${shellWord(location)}`,
     );
   return withTarget(location, process.env, async (target) => {

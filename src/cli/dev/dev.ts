@@ -9,7 +9,7 @@ import { machineMemoryShare } from '../../memory/process-memory.ts';
 import { probeNode } from '../../transport/node-request.ts';
 import { HTTP_PORT_OFFSET, MEMORY_BYTES_MIN } from '../../server/config/config.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { heapFlagGiven } from '../own-process.ts';
 import { say } from '../visible.ts';
 import { PORT_MAX } from '../../server/addresses.ts';
@@ -44,7 +44,7 @@ export interface DevFlags {
 export async function dev(flags: DevFlags, settings: readonly string[]): Promise<void> {
   const taken = settings.find((word) => OWN_FLAGS.test(word));
   if (taken !== undefined)
-    throw new CommandError(
+    throw new CliError(
       `${taken} can't be the same for all nodes; kvorum dev derives it from --port and --data-dir before the --`,
     );
   readFlag('--data-dir', flags.dataDir, readPath);
@@ -144,8 +144,8 @@ class DevCluster {
       );
       if (leader === undefined || leaders.length < shards.length || !ready) continue;
       const joined = await this.#join(leaders);
-      rejectedSince = joined instanceof CommandError ? (rejectedSince ?? performance.now()) : null;
-      if (joined instanceof CommandError && performance.now() - (rejectedSince ?? 0) > JOIN_TIMEOUT_MS) {
+      rejectedSince = joined instanceof CliError ? (rejectedSince ?? performance.now()) : null;
+      if (joined instanceof CliError && performance.now() - (rejectedSince ?? 0) > JOIN_TIMEOUT_MS) {
         this.#report(ERROR, `the shards can't be joined: ${joined.message}`);
         process.exitCode = 1;
         return this.#stop();
@@ -160,14 +160,14 @@ class DevCluster {
    * Resolves to whether the shards form one balanced cluster, or to the error with which the next step was
    * rejected.
    */
-  async #join(leaders: readonly DevNode[]): Promise<boolean | CommandError> {
+  async #join(leaders: readonly DevNode[]): Promise<boolean | CliError> {
     const file = join(this.#directory, JOINED_FILE);
     if (leaders.length === 1 || existsSync(file)) return true;
     const addresses = leaders.map(({ address }) => address);
     try {
       if (!(await joinShards(addresses, this.#settings))) return false;
     } catch (error) {
-      if (error instanceof CommandError) return error;
+      if (error instanceof CliError) return error;
       throw error;
     }
     await writeFile(file, `${shardsAmong(addresses).join()}\n`);
@@ -239,16 +239,14 @@ function placesOf(flags: DevFlags): DevNodeAddress[] {
 
 function wholeNumber(flag: string, text: string, max: number): number {
   if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
-  throw new CommandError(`${flag}: ${JSON.stringify(text)} is not a whole number from 1 to ${max}`);
+  throw new CliError(`${flag}: ${JSON.stringify(text)} is not a whole number from 1 to ${max}`);
 }
 
 /** Rejects if the port is in use: another cluster on that port would be mistaken for this one. */
 async function checkFree(port: number): Promise<void> {
   const server = createServer().listen(port, HOST);
   await once(server, 'listening').catch(({ code }: NodeJS.ErrnoException) => {
-    throw new CommandError(
-      `port ${port} is not free (${code}); stop what uses it, or choose others with --port`,
-    );
+    throw new CliError(`port ${port} is not free (${code}); stop what uses it, or choose others with --port`);
   });
   await once(server.close(), 'close');
 }
@@ -271,12 +269,12 @@ async function claim(
     }
     storedFlags = (await readFile(file, 'utf8')).trim();
   } catch (error) {
-    throw new CommandError(
+    throw new CliError(
       `--data-dir: ${(error as Error).message}; specify a directory that this user can write to`,
     );
   }
   if (storedFlags !== wanted)
-    throw new CommandError(
+    throw new CliError(
       `${dataDir} holds a cluster that was started with ${storedFlags}; pass these flags, or another --data-dir, or delete the directory`,
     );
 }

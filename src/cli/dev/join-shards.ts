@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util';
 import { SHARDS_PATH } from '../../server/http/shard-routes.ts';
 import { ask } from '../cluster.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { ServerTarget } from '../repl/server-target.ts';
 import { shardsOf } from '../shard/follow.ts';
 import { hostOf } from '../../server/addresses.ts';
@@ -19,7 +19,7 @@ export interface DevNodeAddress {
 import { utf8Of } from '../../formats/text.ts';
 
 /**
- * Runs the next step. Resolves to true when no step is left, and rejects with a {@link CommandError} when the
+ * Runs the next step. Resolves to true when no step is left, and rejects with a {@link CliError} when the
  * cluster rejects one. `leaders`: the leader of each shard. `settings`: the flags that all nodes share.
  */
 export async function joinShards(
@@ -47,7 +47,7 @@ async function disableCrossSlot({ url, port }: DevNodeAddress, password: string 
   const outcome = await server
     .run(['CONFIG', 'SET', 'cross-slot-requests', 'no'])
     .finally(() => server.close());
-  if (outcome.kind === 'reply' && outcome.reply.type === 'error') throw new CommandError(outcome.reply.text);
+  if (outcome.kind === 'reply' && outcome.reply.type === 'error') throw new CliError(outcome.reply.text);
 }
 
 function settingOf(args: readonly string[], flag: string): string | null {

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 
 /** A certificate and its private key, in PEM format. */
 export interface Pair {
@@ -69,7 +69,7 @@ export function newAuthority(name: string): Pair {
 export function nodeCertificate(issuer: Pair, key: string, name: string, hosts: readonly string[]): string {
   const { validToDate } = new X509Certificate(issuer.cert);
   if (validToDate.getTime() < Date.now() + CA_LIFE_MS_MIN)
-    throw new CommandError(
+    throw new CliError(
       `operator/ca.crt is valid only until ${validToDate.toISOString()}; replace it and its key first: see "Change the CA" in docs/operations/changes.md`,
     );
   const names = Array.from(new Set(hosts), (host) => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`);
@@ -120,8 +120,8 @@ function openssl(cwd: string, words: string, ...more: readonly string[]): void {
     encoding: 'utf8',
   });
   if (error !== undefined)
-    throw new CommandError(
+    throw new CliError(
       `openssl creates the certificates, but can't be started (${error.message}); install the package openssl, and check that it is on the PATH`,
     );
-  if (status !== 0) throw new CommandError(`openssl could not issue a certificate: ${stderr.trim()}`);
+  if (status !== 0) throw new CliError(`openssl could not issue a certificate: ${stderr.trim()}`);
 }

@@ -8,7 +8,7 @@
 import { hash } from 'node:crypto';
 import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { replaceFile } from '../../files/export.ts';
 import { normalizedText } from '../../formats/text.ts';
 
@@ -48,15 +48,15 @@ export class Folder {
   get(name: string, parse?: (text: string) => unknown): string {
     const [path, text] = [this.pathOf(name), this.find(name)];
     if (text === null)
-      throw new CommandError(
+      throw new CliError(
         `${path} is missing; specify with --dir the complete directory that kvorum init wrote, add the secrets if it is from Git, or see kvorum init --rebuild`,
       );
     const remedy = name.startsWith('operator/') ? 'restore it from a copy' : 'delete it to get a new one';
-    if (text.trim() === '') throw new CommandError(`${path} is empty; ${remedy}`);
+    if (text.trim() === '') throw new CliError(`${path} is empty; ${remedy}`);
     try {
       parse?.(text);
     } catch {
-      throw new CommandError(`${path} is corrupt; ${remedy}`);
+      throw new CliError(`${path} is corrupt; ${remedy}`);
     }
     return text;
   }

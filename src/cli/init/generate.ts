@@ -4,8 +4,8 @@ import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { messageOf } from '../../backup/errors.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { messageOf } from '../../files/errors.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { toText, utf8Of } from '../../formats/text.ts';
 import { COPIED_FILES, digestOfFiles } from '../../server/config/generated.ts';
 import { shellWord } from '../shell-word.ts';
@@ -37,14 +37,14 @@ export function savedPlan(folder: Folder): Plan {
     .map((up) => join(folder.dir, up))
     .find((dir) => existsSync(join(dir, PLAN_FILE)));
   if (outer !== undefined && folder.find(PLAN_FILE) === null)
-    throw new CommandError(
+    throw new CliError(
       `${folder.dir} is not the directory that kvorum init wrote; pass --dir ${shellWord(outer)}`,
     );
   const text = folder.get(PLAN_FILE);
   try {
     return parsePlan(text);
   } catch (error) {
-    throw new CommandError(`${folder.pathOf(PLAN_FILE)} is invalid: ${messageOf(error)}`);
+    throw new CliError(`${folder.pathOf(PLAN_FILE)} is invalid: ${messageOf(error)}`);
   }
 }
 
@@ -135,6 +135,6 @@ function authorityIn(folder: Folder): Pair {
   const all = certificatesIn(folder.get('operator/ca.crt'));
   const cert = all.findLast((each) => each.checkPrivateKey(createPrivateKey(key)));
   if (cert === undefined)
-    throw new CommandError(`${folder.pathOf('operator/ca.crt')} has no certificate for ca.key; append it`);
+    throw new CliError(`${folder.pathOf('operator/ca.crt')} has no certificate for ca.key; append it`);
   return { key, cert: cert.toString() };
 }

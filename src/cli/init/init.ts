@@ -7,9 +7,9 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { readFlag, readPath } from '../../server/config/values.ts';
-import { throwCommandError } from '../system-error.ts';
+import { throwCliError } from '../system-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { newAuthority } from './certificates.ts';
 import { valueIn } from './directives.ts';
@@ -38,7 +38,7 @@ const ACTION_FLAGS = ['add', 'renew', 'rebuild'] as const;
 
 /** `setsUp`: whether an option was given that only a new cluster has. */
 export function init(addresses: readonly string[], flags: InitFlags, setsUp: boolean): Promise<void> {
-  return writeFolders(addresses, flags, setsUp).catch(throwCommandError);
+  return writeFolders(addresses, flags, setsUp).catch(throwCliError);
 }
 
 async function writeFolders(addresses: readonly string[], flags: InitFlags, setsUp: boolean): Promise<void> {
@@ -72,12 +72,12 @@ async function writeFolders(addresses: readonly string[], flags: InitFlags, sets
 function actionOf(addresses: readonly string[], flags: InitFlags, mayGenerate: boolean): Action {
   const action = ACTION_FLAGS.find((name) => flags[name]) ?? 'create';
   const mistaken = ACTION_FLAGS.find((name) => name === addresses[0]);
-  if (mistaken !== undefined) throw new CommandError(`did you mean kvorum init --${mistaken}?`);
+  if (mistaken !== undefined) throw new CliError(`did you mean kvorum init --${mistaken}?`);
   if (action === 'renew' && addresses.length > 0)
-    throw new CommandError('--renew applies to all nodes; leave out the addresses');
+    throw new CliError('--renew applies to all nodes; leave out the addresses');
   if (action === 'renew' || addresses.length > 0) return action;
   if (action === 'create' && mayGenerate) return 'generate';
-  throw new CommandError('specify the address of each machine, such as 10.0.0.1 10.0.0.2 10.0.0.3');
+  throw new CliError('specify the address of each machine, such as 10.0.0.1 10.0.0.2 10.0.0.3');
 }
 
 async function earlierPlan(
@@ -94,7 +94,7 @@ async function earlierPlan(
   }
   if (action !== 'create' && action !== 'rebuild') return openPlan(folder);
   if (existsSync(folder.dir) && readdirSync(folder.dir).length > 0)
-    throw new CommandError(
+    throw new CliError(
       `${folder.dir} is not empty; use --add or --renew for the cluster in it, edit its operator/cluster.json, or choose another --dir`,
     );
   folder.set('.gitignore', GITIGNORE);

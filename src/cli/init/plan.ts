@@ -5,7 +5,7 @@
 import { isIP } from 'node:net';
 import { posix } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { hostOf, inUrl, PORT_MAX } from '../../server/addresses.ts';
 import {
   InvalidValue,
@@ -46,13 +46,13 @@ export function checkedPlan(plan: Omit<Plan, 'port'> & { readonly port: number |
     host: readFlag('address', host, readAddress),
   }));
   if (nodes.length > PEERS_MAX)
-    throw new CommandError(`${nodes.length} nodes are too many; a cluster has at most ${PEERS_MAX}`);
+    throw new CliError(`${nodes.length} nodes are too many; a cluster has at most ${PEERS_MAX}`);
   for (const node of nodes) {
     if (nodes.find(({ name }) => name === node.name) !== node)
-      throw new CommandError(`two nodes have the name ${node.name}; give each its own`);
+      throw new CliError(`two nodes have the name ${node.name}; give each its own`);
     const first = nodes.find(({ host }) => host === node.host) ?? node;
     if (first !== node)
-      throw new CommandError(
+      throw new CliError(
         `${node.host} is already the address of ${first.name}; give each node its own machine, or run kvorum apply to install ${first.name} there again`,
       );
   }

@@ -1,6 +1,6 @@
 /** `kvorum init --rebuild`: recreates a lost folder from the files on the machines. */
 import { X509Certificate } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { hostOf } from '../../server/addresses.ts';
 import { readFlag, readPeers } from '../../server/config/values.ts';
 import { readState } from '../apply/remote.ts';
@@ -40,7 +40,7 @@ export async function rebuild(folder: Folder, addresses: readonly string[]): Pro
       try {
         fetched.push(await fetchNode(hostOf(url), id));
       } catch (error) {
-        if (!(error instanceof CommandError)) throw error;
+        if (!(error instanceof CliError)) throw error;
         folder.notes.push(`${name} gets a new certificate, and only the shared settings: ${error.message}`);
       }
     }
@@ -83,8 +83,8 @@ async function fetchNode(address: string, clusterId: string | undefined): Promis
   await using ssh = await SshConnection.open(host);
   const { files, revision } = await readState(ssh, null);
   const owner = ownerOf(files['node.conf']);
-  if (owner === null) throw new CommandError(`${host} has no node from kvorum init`);
-  if (owner.id !== (clusterId ?? owner.id)) throw new CommandError(`${host} belongs to another cluster`);
+  if (owner === null) throw new CliError(`${host} has no node from kvorum init`);
+  if (owner.id !== (clusterId ?? owner.id)) throw new CliError(`${host} belongs to another cluster`);
   // The address for ssh may be another one than that of the node.
   const url = valueIn(files['node.conf'], 'http-url');
   return { ...owner, host: url === null ? host : hostOf(url), files, revision };

@@ -8,7 +8,7 @@
  * the number, which travels with it. No hash of a secret is in Git.
  */
 import { hash } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Folder } from './folder.ts';
 import { BASE_FILES, type Group, groupOf, OPTIONAL_SECRETS, PLAN_FILE, sourceFiles } from './layout.ts';
 import type { Plan } from './plan.ts';
@@ -99,9 +99,7 @@ export function basesIn(folder: Folder): Bases {
   const read = (name: string): number => {
     const text = folder.find(name)?.trim() ?? '0';
     if (!/^\d{1,15}$/.test(text))
-      throw new CommandError(
-        `${folder.pathOf(name)} must hold one number; after a merge, keep the higher one`,
-      );
+      throw new CliError(`${folder.pathOf(name)} must hold one number; after a merge, keep the higher one`);
     return Number(text);
   };
   return { settings: read(BASE_FILES.settings), secrets: read(BASE_FILES.secrets) };

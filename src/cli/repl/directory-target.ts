@@ -7,12 +7,12 @@ import { StoreError } from '../../files/errors.ts';
 import { holdsData } from '../../embedded/journal.ts';
 import { open, type Store } from '../../embedded/store.ts';
 import type { Described } from '../../server/commands/hints.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Reply } from '../../resp-client/reply.ts';
 import { plain } from './show.ts';
 import { GOODBYE, StoreCommands, builtinCommand } from './store-commands.ts';
 import type { Listener, Outcome, ReplTarget } from './target.ts';
-import { throwCommandError } from '../system-error.ts';
+import { throwCliError } from '../system-error.ts';
 import { utf8Of } from '../../formats/text.ts';
 
 export class DirectoryTarget implements ReplTarget {
@@ -35,15 +35,15 @@ export class DirectoryTarget implements ReplTarget {
 
   static async open(directory: string): Promise<DirectoryTarget> {
     if (!(await holdsData(directory)) && (await readdir(directory).catch(() => [])).length > 0)
-      throw new CommandError(
+      throw new CliError(
         `${directory} holds other files and no store; expected a file, the directory of a store, or an empty directory`,
       );
     try {
       // Without `timestamps`, a snapshot would drop the timestamps of an application that uses that option.
       return new DirectoryTarget(await open({ directory, persistence: 'wal', timestamps: true }), null);
     } catch (error) {
-      if (!(error instanceof StoreError) || error.code !== 'LOCKED') throwCommandError(error);
-      const store = await open({ directory, readOnly: true, refreshInterval: 0 }).catch(throwCommandError);
+      if (!(error instanceof StoreError) || error.code !== 'LOCKED') throwCliError(error);
+      const store = await open({ directory, readOnly: true, refreshInterval: 0 }).catch(throwCliError);
       return new DirectoryTarget(store, `${directory} is open in another process; this session is read-only`);
     }
   }
@@ -56,19 +56,19 @@ export class DirectoryTarget implements ReplTarget {
     const alone = words.length === 1 ? words[0]?.toLowerCase() : null;
     if (alone === 'exit' || alone === 'quit') return { kind: 'ended', text: await this.end() };
     if (alone === 'snapshot') {
-      const { path } = await this.#store.snapshot().catch(throwCommandError);
+      const { path } = await this.#store.snapshot().catch(throwCliError);
       return { kind: 'said', text: utf8Of(`Saved snapshot to ${path}`) };
     }
-    await this.#store.refresh().catch(throwCommandError);
+    await this.#store.refresh().catch(throwCliError);
     const reply = this.#commands.reply(words);
-    await this.#store.flush().catch(throwCommandError);
+    await this.#store.flush().catch(throwCliError);
     return { kind: 'reply', reply };
   }
 
   interrupt(): void {}
 
   async end(): Promise<string> {
-    await this.#store.close().catch(throwCommandError);
+    await this.#store.close().catch(throwCliError);
     return GOODBYE;
   }
 

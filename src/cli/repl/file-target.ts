@@ -17,13 +17,13 @@ import { listOf, checkSource } from '../../files/load.ts';
 import { type Source, sourceOf } from '../../files/load-source.ts';
 import { open, type Store } from '../../embedded/store.ts';
 import { type Format, formatNamed, Unrepresentable } from '../../formats/format.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Described } from '../../server/commands/hints.ts';
 import type { Reply } from '../../resp-client/reply.ts';
 import { plain } from './show.ts';
 import { GOODBYE, StoreCommands, builtinCommand } from './store-commands.ts';
 import type { Listener, Outcome, ReplTarget } from './target.ts';
-import { toCommandError } from '../system-error.ts';
+import { toCliError } from '../system-error.ts';
 import { utf8Of } from '../../formats/text.ts';
 
 /** `snapshot`: as the library's `snapshot()` writes it. */
@@ -88,7 +88,7 @@ export class FileTarget implements ReplTarget {
         target.#loss = `${file} is read-only, because saving would lose ${extra}; remove that to change the file`;
       return target;
     } catch (error) {
-      throw toCommandError(error);
+      throw toCliError(error);
     }
   }
 
@@ -132,7 +132,7 @@ export class FileTarget implements ReplTarget {
       await this.#save();
       this.#lastAutosaveError = null;
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       if (error.message !== this.#lastAutosaveError) tell(utf8Of(error.message));
       this.#lastAutosaveError = error.message;
     }
@@ -142,9 +142,9 @@ export class FileTarget implements ReplTarget {
     try {
       await this.#saveChanges();
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       this.#warned = true;
-      throw new CommandError(`${error.message}; enter EXIT again to quit without saving`, { cause: error });
+      throw new CliError(`${error.message}; enter EXIT again to quit without saving`, { cause: error });
     }
   }
 
@@ -174,9 +174,9 @@ export class FileTarget implements ReplTarget {
   }
 
   async #write(): Promise<void> {
-    if (this.#loss !== null) throw new CommandError(this.#loss);
+    if (this.#loss !== null) throw new CliError(this.#loss);
     if (this.#format === null)
-      throw new CommandError(
+      throw new CliError(
         `${this.#file} is a table, plain JSON or the manifest of an append-only file, which is read-only; load it with kvorum import`,
       );
     try {
@@ -184,10 +184,10 @@ export class FileTarget implements ReplTarget {
       else this.#warn((await this.#store.export(this.#file, this.#format, { sorted: true })).warning);
     } catch (error) {
       if (!(error instanceof StoreError))
-        throw toCommandError(error, (message) => `${this.#file} is not saved: ${message}`);
+        throw toCliError(error, (message) => `${this.#file} is not saved: ${message}`);
       const lacking = error.cause instanceof Unrepresentable && this.#format !== 'rdb';
       const remedy = lacking ? '; a file whose name ends in .rdb holds everything' : '';
-      throw toCommandError(
+      throw toCliError(
         error,
         (message) => `${message.replace(resolve(this.#file), () => this.#file)}${remedy}`,
       );

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { TargetFlags } from '../target/options.ts';
 import { clientTargetOf } from '../target/target.ts';
 import { parseUrl } from '../target/urls.ts';
@@ -37,7 +37,7 @@ export async function replArgumentsOf(args: readonly string[]): Promise<ReplArgu
   // An unknown word that does not look like an address may be a command of a newer server.
   const isAddress = /^\d|^localhost$|[:/]/.test(first) || commandTable.has(others[0]?.toLowerCase() ?? '');
   if ((others.length === 0 || isAddress) && !commandTable.has(first.toLowerCase()))
-    throw new CommandError(
+    throw new CliError(
       `"${first.replace(/.*@/s, '(redacted)@')}" is neither host:port nor a command; for example: kvorum repl 127.0.0.1:6380, or kvorum repl --file ./store`,
     );
   return { words: args };
@@ -48,7 +48,7 @@ export async function repl(args: readonly string[], flags: ReplFlags): Promise<v
   if (file !== undefined) return runSession(await openFile(file), args, asJson);
   const { address, words } = await replArgumentsOf(args);
   if (address !== undefined && flags.url !== undefined)
-    throw new CommandError('--url and the first argument are both addresses; pass only one of them');
+    throw new CliError('--url and the first argument are both addresses; pass only one of them');
   const {
     addresses,
     user,

@@ -7,7 +7,7 @@
  * consume the rest of the script, whereas at the prompt it continues on the next line.
  */
 import type { Json } from '../../server/json/json-reply.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Reply } from '../../resp-client/reply.ts';
 import { json } from './show.ts';
 import type { ReplTarget } from './target.ts';
@@ -63,7 +63,7 @@ export class Script {
           return true;
         case 'listening':
           this.#reply(outcome.reply, line);
-          throw new CommandError((await outcome.until) ?? 'interrupted');
+          throw new CliError((await outcome.until) ?? 'interrupted');
         case 'said':
           this.#say(outcome.text);
           return true;
@@ -72,7 +72,7 @@ export class Script {
           return false;
       }
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       // Stop the script, because later commands may depend on the failed one.
       this.#failLocally(error.message, line);
       return false;
@@ -84,7 +84,7 @@ export class Script {
     try {
       await this.#target.end();
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       this.failed = true;
       this.#output.error(utf8Of(error.message));
     }

@@ -4,7 +4,7 @@
  * command that may have run is never sent twice: if the connection breaks during a command, the error says
  * so.
  */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import {
   type Address,
   ADDRESS_REMEDY,
@@ -119,16 +119,14 @@ export class ServerTarget implements ReplTarget {
       const wasInTransaction = this.#inTransaction;
       const connection = await this.#connected();
       if (wasInTransaction && !this.#inTransaction)
-        throw new CommandError(
-          'the connection was lost, and the transaction with it: start again with MULTI',
-        );
+        throw new CliError('the connection was lost, and the transaction with it: start again with MULTI');
       let reply: Reply;
       try {
         reply = (await this.#select(connection, words)) ?? (await connection.send(words));
       } catch (error) {
         if (!(error instanceof ConnectionLost)) throw error;
         const doubt = error.unsent ? '' : '; the command may or may not have been applied';
-        throw new CommandError(`${error.message}${doubt}`);
+        throw new CliError(`${error.message}${doubt}`);
       }
       const target = movedTo(textOf(reply), this.#addresses[0]?.host ?? '');
       if (target === null) return reply;
@@ -215,13 +213,13 @@ export class ServerTarget implements ReplTarget {
       }
     }
     this.#reached = false;
-    throw new CommandError(`${reasons.join('; ')}; ${ADDRESS_REMEDY}`);
+    throw new CliError(`${reasons.join('; ')}; ${ADDRESS_REMEDY}`);
   }
 
   /** Switches to RESP3 and authenticates. Stays with RESP2 if the server does not support HELLO. */
   async #handshake(connection: Connection): Promise<void> {
     const reply = await this.#hello(connection);
-    if (startsWith(reply, NEEDS_TLS)) throw new CommandError(textOf(reply));
+    if (startsWith(reply, NEEDS_TLS)) throw new CliError(textOf(reply));
     if (startsWith(reply, 'NOAUTH ')) {
       await this.#authenticate();
       return;

@@ -8,7 +8,7 @@ import { createInterface, type Interface } from 'node:readline';
 import { Writable } from 'node:stream';
 import type { ReadStream, WriteStream } from 'node:tty';
 
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { visible, visibleBytes } from '../visible.ts';
 import { helpOn } from '../../server/commands/help.ts';
 import type { Hints } from '../../server/commands/hints.ts';
@@ -93,7 +93,7 @@ export class Terminal {
         (prompt) => this.#ask(prompt),
       );
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       this.#print(utf8Of(error.message));
     }
     this.#busy = false;
@@ -139,7 +139,7 @@ export class Terminal {
     try {
       outcome = await this.#target.run(words);
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       this.#print(utf8Of(`Error: ${error.message}`));
       return;
     }
@@ -174,7 +174,7 @@ export class Terminal {
     try {
       text = await this.#target.end();
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       text = utf8Of(`Error: ${error.message}`);
       process.exitCode = 1;
     }

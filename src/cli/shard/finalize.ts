@@ -5,7 +5,7 @@ import { obstacleToFinalize, supportsShards } from '../../server/health/upgrade.
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type JsonFlag, print, say } from '../visible.ts';
 import type { ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { shardsOf } from './follow.ts';
@@ -20,7 +20,7 @@ export async function finalize(target: ClusterTarget, isOneShard: boolean, flags
   }
   const obstacles = (await Promise.all(shards.map((shard) => obstacleOf(target, shard)))).flat();
   if (obstacles.length > 0)
-    throw new CommandError(
+    throw new CliError(
       [
         'no shard is finalized, because not all are ready:',
         ...obstacles,
@@ -43,7 +43,7 @@ export async function finalize(target: ClusterTarget, isOneShard: boolean, flags
 
 function requireComplete(finalized: readonly { readonly clusterVersion: number }[]): void {
   if (finalized.some(({ clusterVersion }) => clusterVersion < FORMAT_MAX))
-    throw new CommandError(`the upgrade to version ${FORMAT_MAX} is not complete`);
+    throw new CliError(`the upgrade to version ${FORMAT_MAX} is not complete`);
 }
 
 /**
@@ -65,7 +65,7 @@ async function obstacleOf(target: ClusterTarget, { name, urls, problem }: ShardS
     const obstacle = obstacleToFinalize(clusterVersion, upgrade);
     return obstacle === null ? [] : [`  ${name}: ${obstacle}`];
   } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
+    if (!(error instanceof CliError)) throw error;
     return [`  ${name}: no response from ${urls.join()}`];
   }
 }

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SHARDS_PATH } from '../../server/http/shard-routes.ts';
 import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { note, visible } from '../visible.ts';
 import type { MoveStatus, ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import { moveLine, type Planned, problemLines } from './text.ts';
@@ -30,7 +30,7 @@ export async function shardsOf(target: ClusterTarget): Promise<ShardsStatus> {
   try {
     return (await ask(target, 'GET', SHARDS_PATH, undefined, [first])) as ShardsStatus;
   } catch (error) {
-    if (!(error instanceof CommandError) || others.length === 0) throw error;
+    if (!(error instanceof CliError) || others.length === 0) throw error;
     return shardsOf({ ...target, urls: others });
   }
 }
@@ -121,8 +121,8 @@ class StatusPoller {
         this.#urls = [...new Set([...this.#urls, ...status.shards.flatMap(({ urls }) => urls)])];
         return status;
       } catch (error) {
-        if (!(error instanceof CommandError)) throw error;
-        if (performance.now() > until) throw new CommandError(`${error.message}; ${MIGRATIONS_CONTINUE}`);
+        if (!(error instanceof CliError)) throw error;
+        if (performance.now() > until) throw new CliError(`${error.message}; ${MIGRATIONS_CONTINUE}`);
         onProblem(`no status from ${url}`);
         this.#urls = [...others, url];
       }

@@ -1,10 +1,10 @@
 /** Fetches the list of shards from one node, and then the status of the nodes of every shard. */
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import type { ClusterSummary, ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { summaryOf } from '../../server/shards/admin/summary.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { ClusterReport, NodeReport, SharedAlarm } from '../node-report.ts';
 import { askMembers, fetchStatus } from '../query-nodes.ts';
 import { shardsOf } from './follow.ts';
@@ -24,7 +24,7 @@ export async function queryAllShards(
   try {
     status = await statusAt(urls);
   } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
+    if (!(error instanceof CliError)) throw error;
     const message = `only the shard ${own} was checked, because no node of it returned the list of shards: ${error.message}`;
     const remedy = 'retry, or specify a node of another shard with --url';
     const problems = [problem('shards-unknown', 'warning', { message, remedy })];
@@ -49,13 +49,13 @@ export async function queryAllShards(
   return { shards, summary, problems: problemsOf(summary) };
 }
 
-/** Returns the URLs of a shard's nodes. Throws a {@link CommandError} if there is no such shard. */
+/** Returns the URLs of a shard's nodes. Throws a {@link CliError} if there is no such shard. */
 export async function urlsOfShard(urls: readonly string[], wanted: string): Promise<readonly string[]> {
   const { shards } = await statusAt(urls);
   const shard = shards.find(({ name }) => name === wanted);
   if (shard !== undefined) return shard.urls;
   const names = shards.map(({ name }) => name).join(', ');
-  throw new CommandError(`--shard: there is no shard ${wanted}; the shards are ${names}`);
+  throw new CliError(`--shard: there is no shard ${wanted}; the shards are ${names}`);
 }
 
 function statusAt(urls: readonly string[]): Promise<ShardsStatus> {

@@ -1,5 +1,5 @@
 /** Formats the summary of a cluster of several shards, for `kvorum status` and `kvorum doctor`. */
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { type Finding, finding } from '../../server/health/finding.ts';
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import type {
@@ -115,7 +115,7 @@ function totalsLine({ shards, totals }: ClusterSummary): string {
   const { nodes, nodesUp, keys, bytes, withoutKeys, rates, withoutRates } = totals;
   return [
     `${counted(shards.length, 'shard')}, ${nodesUp} of ${counted(nodes, 'node')} up`,
-    `${counted(keys, 'key')}, ${sizeOf(bytes)}${except(withoutKeys)}`,
+    `${counted(keys, 'key')}, ${sizeText(bytes)}${except(withoutKeys)}`,
     ...(withoutRates.length === shards.length ? [] : [`${ratesText(rates)}${except(withoutRates)}`]),
   ].join('; ');
 }
@@ -137,7 +137,7 @@ function shardLine({ name, state, slots, slotCount, keys, bytes, rates }: ShardS
   const facts = [
     ...(state === 'ok' ? [] : [state]),
     `${counted(slotCount, 'slot')}${slotCount === 0 ? '' : ` (${briefly(slots)})`}`,
-    ...(state === 'unreachable' ? [] : [counted(keys, 'key'), sizeOf(bytes)]),
+    ...(state === 'unreachable' ? [] : [counted(keys, 'key'), sizeText(bytes)]),
     ...(rates === null ? [] : [ratesText(rates)]),
   ];
   return `${name}: ${facts.join(', ')}`;
@@ -171,7 +171,7 @@ function shardTable(shards: readonly ShardSummary[]): string[] {
     leader ?? '-',
     `${nodesUp}/${urls.length}`,
     `${slotCount}`,
-    ...(state === 'unreachable' ? ['-', '-'] : [`${keys}`, sizeOf(bytes)]),
+    ...(state === 'unreachable' ? ['-', '-'] : [`${keys}`, sizeText(bytes)]),
     ...(rates === null ? ['-', '-', '-'] : [rates.writes, rates.reads, rates.rejected].map(rateText)),
   ]);
   return columns([head, ...rows]);

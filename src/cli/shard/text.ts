@@ -1,5 +1,5 @@
 /** Formats shards and slot migrations as text. */
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import { RESTORED_REMEDY } from '../../server/shards/admin/summary.ts';
 import { countOfSlots } from '../../server/shards/admin/status.ts';
@@ -19,7 +19,7 @@ export function counted(count: number, noun: string): string {
 export function shardTable(shards: readonly ShardStatus[]): string[] {
   const row = (shard: ShardStatus): string[] => {
     const { name, leader, slotCount, keys, bytes, slots, urls } = shard;
-    const contents = shard.state === 'unreachable' ? ['-', '-'] : [`${keys}`, sizeOf(bytes)];
+    const contents = shard.state === 'unreachable' ? ['-', '-'] : [`${keys}`, sizeText(bytes)];
     return [name, shard.state, leader ?? '-', `${slotCount}`, ...contents, briefly(slots), urls.join()];
   };
   const head = ['SHARD', 'STATE', 'LEADER', 'SLOTS', 'KEYS', 'SIZE', 'RANGES', 'NODES'];
@@ -65,7 +65,7 @@ export function planTable(moves: readonly Planned[]): string[] {
     from,
     to,
     `${countOfSlots(slots)}`,
-    bytes === undefined ? '-' : sizeOf(bytes),
+    bytes === undefined ? '-' : sizeText(bytes),
     briefly(slots),
   ]);
   return columns([['MOVE', 'FROM', 'TO', 'SLOTS', 'SIZE', 'RANGES'], ...rows]);
@@ -77,7 +77,7 @@ export function moveLine(move: MoveStatus): string {
     phase === 'copying' ? `${phase} ${Math.floor(100 * share)} %` : phase,
     ...(bytes === 0 || phase === 'failed' || phase === 'cancelled'
       ? []
-      : [counted(keys, 'key'), sizeOf(bytes)]),
+      : [counted(keys, 'key'), sizeText(bytes)]),
     ...(pauseMs === null ? [] : [`requests paused for ${pauseMs} ms`]),
     ...(retries === 0 ? [] : [`attempt ${retries + 1}`]),
     ...(note === '' ? [] : [note]),

@@ -10,7 +10,7 @@ import { BYTES_PER_SECOND_MIN, PAUSE_MS_MAX, SHARDS_PATH } from '../../server/ht
 import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { columns } from '../columns.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { HEALTH } from '../status.ts';
 import { note, print, say } from '../visible.ts';
 import { readFlag, size, wholeNumber } from '../../server/config/values.ts';
@@ -81,7 +81,7 @@ export async function remove(target: ClusterTarget, name: string, flags: ShardFl
   const moves = await awaitMigrations(target, opened, flags);
   if (moves.some(({ phase }) => phase !== 'done')) {
     print(flags, { moves }, []);
-    throw new CommandError(`${name} is not removed: it still owns slots; run the command again`);
+    throw new CliError(`${name} is not removed: it still owns slots; run the command again`);
   }
   const found = (await ask(target, 'DELETE', `${SHARDS_PATH}/${name}`)) as ShardsStatus;
   // A node of the removed shard still lists that shard.
@@ -117,13 +117,13 @@ export async function cancel(
   id: string | undefined,
   flags: ShardFlags,
 ): Promise<void> {
-  if (id === '') throw new CommandError('the id is empty; omit it to cancel all migrations');
+  if (id === '') throw new CliError('the id is empty; omit it to cancel all migrations');
   const response = await post<Cancelled>(target, '/cancel', id === undefined ? {} : { id });
   const { cancelled } = response;
   const { shards, moves } = await shardsOf(target);
   const silent = shards.filter(({ state }) => state === 'unreachable').map(({ name }) => name);
   if (cancelled === 0 && id !== undefined && silent.length === 0)
-    throw new CommandError(`no migration that can be cancelled has the id ${id}; see kvorum shard status`);
+    throw new CliError(`no migration that can be cancelled has the id ${id}; see kvorum shard status`);
   print(flags, response, [`${counted(cancelled, 'migration')} cancelled`]);
   if (id !== undefined && cancelled > 0) return;
   const unconfirmed = id === undefined ? (response.unconfirmed ?? silent) : silent;
@@ -138,7 +138,7 @@ export async function cancel(
     ),
     ...(unconfirmed.length === 0 ? [] : [unconfirmedCancellation(unconfirmed)]),
   ];
-  if (problems.length > 0) throw new CommandError(problems.join('\n'));
+  if (problems.length > 0) throw new CliError(problems.join('\n'));
   if (silent.length > 0)
     note(`no response from ${silent.join(', ')}: any migrations that are queued there are cancelled too`);
 }
@@ -176,7 +176,7 @@ export async function recover(
     ...(accept ? [`These shards are one cluster now: ${shards.map(({ name }) => name).join(', ')}.`] : []),
   ]);
   if (!accept)
-    throw new CommandError('nothing was changed; to carry out the recovery, add --yes-i-accept-data-loss');
+    throw new CliError('nothing was changed; to carry out the recovery, add --yes-i-accept-data-loss');
 }
 
 async function finish(
@@ -193,7 +193,7 @@ async function finish(
   const slots = done.reduce((sum, each) => sum + countOfSlots(each.slots), 0);
   print(flags, { moves }, [`${counted(slots, 'slot')} moved`]);
   if (done.length < moves.length)
-    throw new CommandError(
+    throw new CliError(
       `${moves.length - done.length} of ${counted(moves.length, 'migration')} failed or got cancelled; those slots stay with their source shards`,
     );
 }
@@ -218,7 +218,7 @@ async function post<Result>(target: ClusterTarget, path: string, body: object): 
 /** Shard names follow the rules for node ids. A name of only dots would be normalized away in a URL path. */
 function readName(text: string, argument = '<name>'): string {
   if (new RegExp(ID_PATTERN).test(text) && !/^\.+$/.test(text)) return text;
-  throw new CommandError(
+  throw new CliError(
     `${argument}: ${JSON.stringify(text)} is not a valid shard name; use 1 to 64 of A-Z a-z 0-9 _ . -`,
   );
 }

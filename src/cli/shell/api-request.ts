@@ -1,6 +1,6 @@
 /** Sends a user's request that changes nothing to the HTTP port of any node. */
 import type { ClusterOptions } from '../../client/cluster/http.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { ADDRESS_REMEDY } from '../../resp-client/address.ts';
 import { errorOf, tryRequestNode } from '../../transport/node-request.ts';
 import { RpcError } from '../../transport/rpc.ts';
@@ -41,9 +41,9 @@ export async function requestApi<Result>(
     if (response.status === 200 && result?.[field] !== undefined) return result;
     // The API's errors are problem details.
     const { code, detail = errorOf(response).message } = (response.body ?? {}) as Problem;
-    if (code === 'NOAUTH') throw new CommandError(LOGIN_ADVICE);
+    if (code === 'NOAUTH') throw new CliError(LOGIN_ADVICE);
     problems.push(`${url}: ${detail}${response.status === 404 ? '; the node may run an older release' : ''}`);
     if (response.status < 500 && response.status !== 404 && code !== undefined) break;
   }
-  throw new CommandError(problems.join('\nkvorum: '));
+  throw new CliError(problems.join('\nkvorum: '));
 }

@@ -2,7 +2,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { replyCodeOf, UNREACHABLE_ADVICE } from '../../client/errors.ts';
 import { ConfigError } from '../../server/config/values.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { jsonOption } from '../options.ts';
 import { withTargetOptions } from '../target/options.ts';
 import { note } from '../visible.ts';
@@ -192,7 +192,7 @@ async function reportingErrors(run: () => Promise<void>): Promise<void> {
   } catch (error) {
     const isExpected =
       error instanceof ConfigError ||
-      error instanceof CommandError ||
+      error instanceof CliError ||
       (error instanceof Error && 'code' in error);
     if (!isExpected) throw error;
     note(`kvorum: ${messageOf(error)}`);
@@ -212,7 +212,7 @@ function messageOf(error: Error & { code?: unknown }): string {
 /** Without `--`, options of the command would be taken for those of kvorum. */
 function requireSeparator(self: Command, argv: readonly string[]): void {
   if (argv.length > 0 && self.parent?.args.at(-argv.length - 1) !== '--')
-    throw new CommandError(separatorAdvice(self));
+    throw new CliError(separatorAdvice(self));
 }
 
 function separatorAdvice(self: Command): string {

@@ -1,7 +1,7 @@
 /** What a command inherits from the caller of kvorum, where Node would not pass it on unchanged. */
 import { isUtf8 } from 'node:buffer';
 import { constants, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { HAS_PROC, tryRead } from './watchdog/proc.ts';
 
 const EVENT_LOOP_FILE = /^anon_inode:\[(?:eventpoll|eventfd|io_uring)\]$/;
@@ -60,13 +60,13 @@ function isWritable(fd: number): boolean {
 export function requireUtf8(argv: readonly string[]): void {
   const at = (rawStrings('cmdline')?.slice(-argv.length) ?? argv).findIndex(isInvalid);
   if (at !== -1)
-    throw new CommandError(
+    throw new CliError(
       `word ${at + 1} of the command is not valid UTF-8, so Node.js cannot pass it on; put it into a script, or pass it on standard input`,
     );
   const variables = rawStrings('environ') ?? Object.entries(process.env).map((entry) => entry.join('='));
   const name = variables.find(isInvalid)?.toString().split('=')[0];
   if (name !== undefined)
-    throw new CommandError(
+    throw new CliError(
       `the variable ${name} is not valid UTF-8, so Node.js cannot pass it on; set it in the command's script, or remove it: env -u ${name} kvorum …`,
     );
 }

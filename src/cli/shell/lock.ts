@@ -10,7 +10,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasCode } from '../../client/errors.ts';
 import { connect, type Grant } from '../../client/index.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { apiTargetOf } from '../target/target.ts';
 import { note } from '../visible.ts';
 import { EXIT, type LockFlags } from './flags.ts';
@@ -28,7 +28,7 @@ const RENEWAL_CHECK_MS_MAX = 100;
 const CONFIRM_MS_MAX = 2000;
 
 export async function lock(name: string, argv: readonly string[], flags: LockFlags): Promise<void> {
-  if (name === '') throw new CommandError('the name of the lock is empty');
+  if (name === '') throw new CliError('the name of the lock is empty');
   const interrupt = new AbortController();
   // Stays until the lock is released, so that a second Ctrl-C does not leave it to expire.
   const stopListening = onSignals(STOP_SIGNALS, (signal) => interrupt.abort(signal));

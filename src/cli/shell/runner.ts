@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { programFile } from '../../server/package-files.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { note } from '../visible.ts';
 import { EXIT } from './flags.ts';
 import { deletedWorkingDirectory, inheritedStdio, inheritedVariables, requireUtf8 } from './inheritance.ts';
@@ -44,14 +44,14 @@ export class Runner {
   /** Calls `use` with a runner for the command. */
   static async with<T>(argv: readonly string[], use: (runner: Runner) => Promise<T>): Promise<T> {
     if (process.platform === 'win32')
-      throw new CommandError(
+      throw new CliError(
         "on Windows, kvorum can't stop a command, so it starts none; use WSL 2, or connect() of kvorum/client",
       );
     requireUtf8(argv);
     const runner = new Runner(argv);
     try {
       await new Promise((resolve) => (runner.#onEvent = resolve));
-      if (runner.#failure !== undefined) throw new CommandError(runner.#failure);
+      if (runner.#failure !== undefined) throw new CliError(runner.#failure);
       return await use(runner);
     } finally {
       runner.#watchdog.kill('SIGKILL');

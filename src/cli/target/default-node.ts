@@ -5,7 +5,7 @@
  * Reports, `lock` and `watch` always use the variable.
  */
 import { type Address, nameOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { DEFAULT_ADDRESSES, type PortKind, URL_VARIABLE } from './defaults.ts';
 import { type Access, identify, type Identity } from './other-port.ts';
 
@@ -35,7 +35,7 @@ export async function requireSameShard(
   const isKnown = shard !== '' && local.shard !== '';
   if (isKnown && shard === local.shard) return;
   const relation = isKnown ? 'is not the cluster or shard of' : 'could not be compared with';
-  throw new CommandError(
+  throw new CliError(
     `${URL_VARIABLE} leads to ${addresses.map(nameOf).join()}, which ${relation} the server at the default address; nothing was done; choose one with --url "$${URL_VARIABLE}" or --url ${byDefault}`,
   );
 }

@@ -9,7 +9,7 @@
  */
 import { accessSync, constants, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { isAutoId } from '../../server/config/checks.ts';
 import type { Config } from '../../server/config/config.ts';
 import { readConfigFile } from '../../server/config/file.ts';
@@ -48,7 +48,7 @@ export function findInstalledNode(isOptional = false): InstalledNode | null {
     if (isOptional || (named === null && code === 'ENOENT')) return null;
     const remedy = message.includes('EACCES') ? '; run the command with sudo' : '';
     const problem = `the settings of this machine's node can't be used: ${message}${remedy}`;
-    if (named !== null) throw new CommandError(`${CONFIG_VARIABLE}: ${problem}`);
+    if (named !== null) throw new CliError(`${CONFIG_VARIABLE}: ${problem}`);
     process.once('exit', (status) => {
       if (status !== 0) note(`kvorum: ${problem}`);
     });
@@ -90,8 +90,8 @@ export function dataDirectoryOf(argument: string | undefined): {
   return { directory, node };
 }
 
-export function missingWithoutNode(what: string): CommandError {
-  return new CommandError(`specify ${what}; only a node's own machine has a default, from ${DEFAULT_CONFIG}`);
+export function missingWithoutNode(what: string): CliError {
+  return new CliError(`specify ${what}; only a node's own machine has a default, from ${DEFAULT_CONFIG}`);
 }
 
 /** Returns the name in `peers` of a node that generates its ids, otherwise `null`. */

@@ -2,11 +2,11 @@
  * The credentials of a command. Each is read at its first use, because a command must not fail on a file that
  * it does not need, and only once, because the file may be a pipe.
  */
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { SETTINGS, variableOf } from '../../server/config/config.ts';
 import { readOne } from '../../server/config/read.ts';
 import { readSecretFile } from '../../server/config/secret-text.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { note } from '../visible.ts';
 import type { InstalledNode } from './installed-node.ts';
 import type { TargetFlags } from './options.ts';
@@ -88,7 +88,7 @@ function passwordIn(file: string): string {
       });
     return password;
   } catch (error) {
-    throw new CommandError(`--password-file: ${messageOf(error)}`);
+    throw new CliError(`--password-file: ${messageOf(error)}`);
   }
 }
 

@@ -3,7 +3,7 @@
  * the port that it names may lead elsewhere from this machine. An address is therefore used only after the
  * same cluster has responded there.
  */
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { utf8Of } from '../../formats/text.ts';
 import { httpUrlOf, isLoopback, PORT_MAX } from '../../server/addresses.ts';
 import { nodeName } from '../../server/commands/cluster-map.ts';
@@ -20,7 +20,7 @@ import {
   nameOf,
   NEEDS_TLS,
 } from '../../resp-client/address.ts';
-import { CommandError, NoResponse } from '../../common/command-error.ts';
+import { CliError, NoResponse } from '../../common/cli-error.ts';
 import type { StatusReply } from '../node-report.ts';
 import { fetchStatus } from '../query-nodes.ts';
 import { Connection } from '../../resp-client/connection.ts';
@@ -70,30 +70,30 @@ async function httpPortOf(given: Address, access: Access): Promise<Address> {
     const error = replies.find((reply) => reply instanceof ReplyError);
     if (error?.text.startsWith('ERR unknown command')) rejectSentinel(given, await ask([['ROLE']]));
     const login = isDenial(error) ? 'check --user, and KVORUM_PASSWORD or --password, or ' : '';
-    throw new CommandError(`${problem}, which the server did not name (${error?.text}); ${login}${remedy}`);
+    throw new CliError(`${problem}, which the server did not name (${error?.text}); ${login}${remedy}`);
   }
   const named = addressesFor(given, { host, port: Number(port) });
   const usual = { host: given.host, port: given.port + HTTP_PORT_OFFSET };
   const candidates = distinct([...named, usual]).filter((address) => address.port <= PORT_MAX);
   const found = await choose(candidates, { shard, node }, 'http', access);
   if (found !== null) return found;
-  throw new CommandError(`${problem}, but ${noneOf(candidates, access)}; ${remedy}`);
+  throw new CliError(`${problem}, but ${noneOf(candidates, access)}; ${remedy}`);
 }
 
 async function clientPortOf(given: Address, access: Access): Promise<Address> {
   const status = await statusAt(given, access).catch((error: unknown) => {
-    const Failure = error instanceof RpcError ? NoResponse : CommandError;
+    const Failure = error instanceof RpcError ? NoResponse : CliError;
     throw new Failure(`no status from ${nameOf(given)}, so its client port is unknown: ${messageOf(error)}`);
   });
   const problem = `${nameOf(given)} is an HTTP port, and this command needs the client port`;
   const remedy = 'specify the client port with --url';
   const client = status.members.find(({ self }) => self)?.client ?? null;
-  if (client === null) throw new CommandError(`${problem}, but ${status.id} is not a member; ${remedy}`);
+  if (client === null) throw new CliError(`${problem}, but ${status.id} is not a member; ${remedy}`);
   const port = portFor({ secure: access.isSecure }, client);
   const candidates = addressesFor(given, { host: client.host, port });
   const found = await choose(candidates, identityIn(status), 'client', access);
   if (found !== null) return found;
-  throw new CommandError(`${problem}, but ${noneOf(candidates, access)}; ${remedy}`);
+  throw new CliError(`${problem}, but ${noneOf(candidates, access)}; ${remedy}`);
 }
 
 /** A loopback address that a remote node announces would lead to this machine. */

@@ -9,7 +9,7 @@ import { ConfigError } from '../../server/config/values.ts';
 import { readOne } from '../../server/config/read.ts';
 import { type Address, type Credentials, nameOf, secureWith } from '../../resp-client/address.ts';
 import type { ClusterTarget } from '../cluster.ts';
-import { CommandError, NoResponse } from '../../common/command-error.ts';
+import { CliError, NoResponse } from '../../common/cli-error.ts';
 import { splitUrls } from '../redact.ts';
 import { recordedAddresses } from '../../server/config/address-file.ts';
 import { DEFAULT_ADDRESSES, type PortKind, URL_VARIABLE } from './defaults.ts';
@@ -187,11 +187,11 @@ async function portsOf(nodes: readonly NodeUrl[], wanted: PortKind, access: Acce
   const errors = results.flatMap((result): unknown[] =>
     result.status === 'rejected' ? [result.reason] : [],
   );
-  const unexpected = errors.find((error) => !(error instanceof CommandError));
+  const unexpected = errors.find((error) => !(error instanceof CliError));
   if (unexpected !== undefined) throw unexpected;
   if (errors.length < results.length)
     return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
-  const Failure = errors.every((error) => error instanceof NoResponse) ? NoResponse : CommandError;
+  const Failure = errors.every((error) => error instanceof NoResponse) ? NoResponse : CliError;
   throw new Failure([...new Set(errors.map((error) => (error as Error).message))].join('\nkvorum: '));
 }
 

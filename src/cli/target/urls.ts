@@ -1,7 +1,7 @@
 /** Parses the address of a cluster: `host:port`, `http(s)://…` or `redis(s)://…`, or a list of these. */
 import { hostOf, portOf } from '../../server/addresses.ts';
 import { type Address, addressOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { note } from '../visible.ts';
 import { DEFAULT_HOST, type PortKind } from './defaults.ts';
 
@@ -40,12 +40,12 @@ export function readUrls(name: string, texts: readonly string[], paths: PathRule
   const parsed = given.map((text) => parseUrl(text, paths));
   const urls = parsed.filter((url) => url !== null);
   const invalid = given.filter((_, at) => parsed[at] === null);
-  if (urls.length === 0) throw new CommandError(problemOf(name, invalid[0] ?? ''));
+  if (urls.length === 0) throw new CliError(problemOf(name, invalid[0] ?? ''));
   for (const text of invalid) note(`kvorum: ${problemOf(name, text)}`);
   const login = urls.find(({ user, password }) => (user ?? password) !== undefined);
   const [database, other] = new Set(urls.flatMap((url) => url.database ?? []));
   if (other !== undefined)
-    throw new CommandError(`${name}: the URLs name the databases ${database} and ${other}; keep one of them`);
+    throw new CliError(`${name}: the URLs name the databases ${database} and ${other}; keep one of them`);
   return { ...login, database, nodes: urls.flatMap(({ nodes }) => nodes) };
 }
 

@@ -1,6 +1,6 @@
 /** The reports of `kvorum top`. They use the same routes as the console. */
 import type { Views } from '../../server/console/views.ts';
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { jsonText } from '../../server/json/json-reply.ts';
 import { ALL_SEPARATORS, scanRanges } from '../../server/reports/key-tree.ts';
 import { MemorySums, type MemoryUse } from '../../server/reports/memory-summary.ts';
@@ -38,7 +38,7 @@ export async function showMemory(prefix: string, flags: TopFlags): Promise<void>
   };
   const cells = ({ count, bytes }: MemoryUse): string[] => [
     percent(bytes, total.bytes),
-    sizeOf(bytes),
+    sizeText(bytes),
     `${count}`,
   ];
   const lines = columns([
@@ -90,7 +90,7 @@ export async function showTraffic(view: TrafficView, flags: TrafficFlags): Promi
     ...rows.map(({ item, count, bytes }) => [
       percent(count, total),
       count.toFixed(1),
-      sizeOf(Math.round(bytes)),
+      sizeText(Math.round(bytes)),
       ...cellsOf(item),
     ]),
   ]);
@@ -126,7 +126,7 @@ function rowsOf(view: TrafficView, { keys, clients, commands }: Traffic): Tally<
 
 function replyLines(rows: readonly Tally<Labels>[]): string[] {
   if (rows.length === 0) return [];
-  const cells = rows.map(({ item, bytes }) => [sizeOf(Math.round(bytes)), ...cellsOf(item)]);
+  const cells = rows.map(({ item, bytes }) => [sizeText(Math.round(bytes)), ...cellsOf(item)]);
   return ['', ...columns([['SENT/S', ...headingsOf(rows)], ...cells])];
 }
 

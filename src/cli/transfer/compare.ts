@@ -1,5 +1,5 @@
 /** `kvorum compare`: chooses the sides, and prints the result. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { inflected } from '../../files/plurals.ts';
 import { quoted } from '../../formats/format.ts';
 import { requireHarmlessSkew } from '../../transfer/check/skew.ts';
@@ -33,9 +33,7 @@ async function sidesOf(redis: Redis, link: ClusterLink): Promise<Sides> {
   const [source, target] = status?.direction === 'export' ? [cluster, outside] : [outside, cluster];
   if (status === null || status.isFinished) return { source, target, catchUp: null };
   if (status.behindMs === null)
-    throw new CommandError(
-      `the ${status.direction} has not copied all keys yet; compare when it is following`,
-    );
+    throw new CliError(`the ${status.direction} has not copied all keys yet; compare when it is following`);
   if (!isCopierSilent(status)) return { source, target, catchUp: () => catchUp({ link, redis, check() {} }) };
   note(`warning: kvorum ${status.direction} --follow is not running, so recent writes count as differences`);
   return { source, target, catchUp: null };

@@ -4,12 +4,12 @@
  */
 import { rename, rm, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
-import { CommandError as Refused, StoreError } from '../../files/errors.ts';
+import { CommandError, StoreError } from '../../files/errors.ts';
 import { holdsData } from '../../embedded/journal.ts';
 import { open, openCopy, type Store } from '../../embedded/store.ts';
 import { WalError } from '../../wal/errors.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Reply, ReplyError, plainOf } from '../../resp-client/replies.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import { replyOf } from '../library-reply.ts';
@@ -53,8 +53,8 @@ export class Directory implements ImportTarget {
   static async existing(directory: string): Promise<Directory> {
     const found = await stat(directory).catch(() => null);
     if (found?.isDirectory() !== true)
-      throw new CommandError(`${directory}: neither a directory nor <host>:<port>`);
-    if (!(await holdsData(directory))) throw new CommandError(`${directory}: there is no store in it`);
+      throw new CliError(`${directory}: neither a directory nor <host>:<port>`);
+    if (!(await holdsData(directory))) throw new CliError(`${directory}: there is no store in it`);
     const reading = openCopy(directory).catch((error: unknown) => {
       if (!(error instanceof StoreError) || error.code !== 'LOCKED') throw error;
       return open({ directory, readOnly: true, refreshInterval: 0 });
@@ -87,7 +87,7 @@ export class Directory implements ImportTarget {
       const buffers = args.map((arg) => Buffer.from(arg, 'latin1'));
       return plainOf(replyOf(this.#store.execute([name, ...buffers], { buffers: true })));
     } catch (error) {
-      if (error instanceof Refused) return new ReplyError(error.reply);
+      if (error instanceof CommandError) return new ReplyError(error.reply);
       if (error instanceof StoreError && error.code === 'INVALID_ARGUMENT')
         return new ReplyError(`ERR ${error.message}`);
       throw error;
@@ -99,12 +99,12 @@ export class Directory implements ImportTarget {
 function openStore(directory: string): Promise<Store> {
   return open(directory).catch((error: unknown) => {
     if (!(error instanceof StoreError) || error.code !== 'LOCKED') throwStoreError(error);
-    throw new CommandError(`${directory} is open in another process; close it there first`, { cause: error });
+    throw new CliError(`${directory} is open in another process; close it there first`, { cause: error });
   });
 }
 
 function throwStoreError(error: unknown): never {
   if (!(error instanceof StoreError)) throw error;
   const ofServer = error.cause instanceof WalError && error.cause.code === 'WAL_FOREIGN';
-  throw new CommandError(ofServer ? SERVER_DIRECTORY : error.message, { cause: error });
+  throw new CliError(ofServer ? SERVER_DIRECTORY : error.message, { cause: error });
 }

@@ -16,11 +16,11 @@ import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { dumpForExport } from '../../formats/rdb/values.ts';
 import { counted } from '../../files/plurals.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { Progress } from './progress.ts';
 import type { Origin } from '../../transfer/data/origin.ts';
-import { toCommandError, throwOutputError } from '../system-error.ts';
+import { toCliError, throwOutputError } from '../system-error.ts';
 
 /** File name that stands for the standard output. */
 const STANDARD = '-';
@@ -41,7 +41,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   const { format, lossy } = options;
   const hasCount = encoderOf(format, 0).end().head !== null;
   if (file === STANDARD && hasCount)
-    throw new CommandError(
+    throw new CliError(
       `${format} starts with the number of entries, which is known only at the end; specify a file instead of standard output`,
     );
   const only = options.database ?? (hasDatabases(format) ? null : 0);
@@ -56,7 +56,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   const leftOut: LeftOut = { named: [], count: 0 };
   const leaveOut = (what: string, remedy = ''): void => {
     if (!lossy)
-      throw new CommandError(
+      throw new CliError(
         `${format} can't represent ${what}; use ${remedy}--lossy to leave such entries out; ${file === STANDARD ? 'the output is incomplete' : 'nothing was written'}`,
       );
     recordLeftOut(leftOut, what);
@@ -70,7 +70,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
       leaveOut(message, `${forHashes}--format rdb or resp, or `),
     );
   } catch (error) {
-    throw toCommandError(error);
+    throw toCliError(error);
   } finally {
     progress.end();
   }
@@ -137,7 +137,7 @@ class StandardOutput implements Sink {
       process.stdout.write(bytes, (error) => {
         if (!error) resolve();
         else if ((error as NodeJS.ErrnoException).code === 'EPIPE')
-          reject(new CommandError(`the standard output was closed by its reader: ${error.message}`));
+          reject(new CliError(`the standard output was closed by its reader: ${error.message}`));
         else reject(Object.assign(error, { message: `the standard output: ${error.message}` }));
       });
     });

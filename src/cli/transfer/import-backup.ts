@@ -6,7 +6,7 @@ import { Cut } from '../../backup/cut.ts';
 import { isFile, load, type Loaded, withTarget } from '../../backup/load.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import { holdsShards, withShardSources } from '../../backup/shard-sources.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { STORE_CAPABILITIES, type TargetCapabilities } from '../../files/load.ts';
 import { counted } from '../../files/plurals.ts';
 import {
@@ -18,7 +18,7 @@ import {
 import { Steps } from '../../transfer/cluster/steps.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import type { Source } from '../backup/source.ts';
-import { toCommandError } from '../system-error.ts';
+import { toCliError } from '../system-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 
 /** How long after a point in time a running node is expected to have archived it. */
@@ -58,9 +58,9 @@ export async function importBackup(
       await target.verify?.(true);
     });
   } catch (thrown) {
-    const error = toCommandError(thrown);
-    if (!(error instanceof CommandError) || counts.imported === 0) throw error;
-    throw new CommandError(
+    const error = toCliError(thrown);
+    if (!(error instanceof CliError) || counts.imported === 0) throw error;
+    throw new CliError(
       `${error.message}; ${counted(counts.imported, 'key was', 'keys were')} imported before that, and you can repeat the command`,
       { cause: error },
     );
@@ -122,13 +122,13 @@ async function checkDatabases(
   abilities: TargetCapabilities,
 ): Promise<void> {
   if (toDatabase !== null && databases.length > 1)
-    throw new CommandError(
+    throw new CliError(
       `the backup has keys in the databases ${databases.join(', ')}; choose the one for database ${toDatabase} with --db`,
     );
   for (const database of toDatabase === null ? databases : [toDatabase]) {
     const reason = await abilities.missingCapacity(database);
     if (reason !== null)
-      throw new CommandError(
+      throw new CliError(
         `keys would go into database ${database}, and ${reason}; choose databases with --db and --to-db`,
       );
   }

@@ -23,7 +23,7 @@ import { hasDatabases, type ImportFormat, quoted, type TextOptions } from '../..
 import { described } from '../../formats/replay/checks.ts';
 import { PostponedExpiries } from '../../formats/replay/postponed-expiries.ts';
 import { isAlreadyRecorded } from '../../formats/replay/producers.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
 import { Progress } from './progress.ts';
@@ -32,7 +32,7 @@ import { Tally } from '../../files/tally.ts';
 import { Steps } from '../../transfer/cluster/steps.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import { exitAs, onSignals, statusOf, STOP_SIGNALS } from '../shell/signals.ts';
-import { toCommandError } from '../system-error.ts';
+import { toCliError } from '../system-error.ts';
 
 const OOM_REMEDY = 'free memory or disk space on the target, or raise its maxmemory or --memory';
 
@@ -51,7 +51,7 @@ export async function importFile(
   const whole = await check(file, options, inspect);
   if (!whole.hasData && whole.skipped > 0) {
     const hint = `${file} has nothing in database ${options.database}: --db chooses from the file, and --to-db ${options.database} imports into that database`;
-    if (!hasDatabases(whole.format)) throw new CommandError(`${hint}; nothing was imported`);
+    if (!hasDatabases(whole.format)) throw new CliError(`${hint}; nothing was imported`);
     note(hint);
   }
   warnIfTooLarge(file, whole);
@@ -77,7 +77,7 @@ export async function importFile(
     const progress = new Progress('importing', totalOf(whole));
     try {
       for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0), held)) {
-        if (signal !== null) throw new CommandError(`the import was stopped by ${signal}`);
+        if (signal !== null) throw new CliError(`the import was stopped by ${signal}`);
         await steps.verify();
         await runBatch(steps, batch, run);
         for (const command of batch.commands) tally.count(command);
@@ -89,10 +89,10 @@ export async function importFile(
     }
   } catch (thrown) {
     const left = await restoreExpiryTimes(whole, held, (batch) => runBatch(steps, batch, run));
-    const error = toCommandError(thrown);
-    if (!(error instanceof CommandError)) throw error;
+    const error = toCliError(thrown);
+    if (!(error instanceof CliError)) throw error;
     const message = `${error.message}; ${counted(run, 'command was', 'commands were')} run before it, and ${inflected(run, 'is', 'are')} not undone${left}`;
-    if (signal === null) throw new CommandError(message, { cause: error });
+    if (signal === null) throw new CliError(message, { cause: error });
     note(message);
   } finally {
     await target.close().finally(stopListening);
@@ -160,8 +160,8 @@ async function check(
     return whole;
   } catch (error) {
     if (error instanceof StoreError)
-      throw new CommandError(`${error.message}; nothing was imported`, { cause: error });
-    throw toCommandError(error);
+      throw new CliError(`${error.message}; nothing was imported`, { cause: error });
+    throw toCliError(error);
   }
 }
 
@@ -179,7 +179,7 @@ async function runBatch(steps: Steps, { part, commands }: Batch, before: number)
   const { args, offset } = command;
   const others = replies.filter((other) => !(other instanceof ReplyError)).length;
   const remedy = reply.code === 'OOM' ? ` (${OOM_REMEDY})` : '';
-  throw new CommandError(
+  throw new CliError(
     `${part.file} at ${await describePosition(part, offset)}: ${described(args)} was rejected: ${Buffer.from(reply.text, 'latin1').toString()}${remedy}; ${others} of the ${commands.length} commands in its batch${steps.bySlot ? ' (split by slot)' : ''} were run; the batch starts at command ${before + 1}`,
   );
 }

@@ -1,7 +1,7 @@
 /** `kvorum import` and `kvorum export` with the URL of a running Redis, and `kvorum compare`. */
 import { readFlag, size } from '../../server/config/values.ts';
 import { ConnectionLost } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { splitUrls } from '../redact.ts';
 import type { ClientTarget } from '../target/target.ts';
 import { readUrls } from '../target/urls.ts';
@@ -87,7 +87,7 @@ async function cutOverAndReport(
   const result = await withRedis(target, (redis) => cutOver(redis, options)).catch((error: unknown) => {
     if (!(error instanceof ConnectionLost)) throw error;
     const force = direction === 'import' ? '; if it is lost for good, add --force' : '';
-    throw new CommandError(`Redis: ${error.message}; run the cutover again when it is back${force}`, {
+    throw new CliError(`Redis: ${error.message}; run the cutover again when it is back${force}`, {
       cause: error,
     });
   });
@@ -180,7 +180,7 @@ async function withLinks(
   cluster: ClientTarget,
   use: (open: () => Promise<ClusterLink>) => Promise<void>,
 ): Promise<void> {
-  if (cluster.database !== undefined) throw new CommandError(allDatabases(cluster.database));
+  if (cluster.database !== undefined) throw new CliError(allDatabases(cluster.database));
   const links: ClusterLink[] = [];
   try {
     await use(async () => {
@@ -190,10 +190,9 @@ async function withLinks(
     });
   } catch (error) {
     throw error instanceof ConnectionLost
-      ? new CommandError(
-          `Redis: ${error.message}; check its URL, or run this command again when it is back`,
-          { cause: error },
-        )
+      ? new CliError(`Redis: ${error.message}; check its URL, or run this command again when it is back`, {
+          cause: error,
+        })
       : error;
   } finally {
     for (const link of links) await link.close();
@@ -211,9 +210,9 @@ function allDatabases(database: number): string {
 
 async function redisTargetOf(url: string, flags: RedisFlags): Promise<RedisTarget> {
   if (!/^rediss?:\/\//i.test(url))
-    throw new CommandError('name Redis by its URL: redis://<host>:<port>, or rediss:// for TLS');
+    throw new CliError('name Redis by its URL: redis://<host>:<port>, or rediss:// for TLS');
   const { nodes, user, password, database } = readUrls('the URL of Redis', splitUrls(url));
-  if (database !== undefined) throw new CommandError(allDatabases(database));
+  if (database !== undefined) throw new CliError(allDatabases(database));
   const files = {
     tlsCa: flags.redisCa ?? null,
     tlsCert: flags.redisCert ?? null,

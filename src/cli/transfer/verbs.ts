@@ -5,14 +5,14 @@ import { utf8Of } from '../../formats/text.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import { prepareSource } from '../backup/source.ts';
 import type { PrepareProcess } from '../options.ts';
-import { throwCommandError } from '../system-error.ts';
+import { throwCliError } from '../system-error.ts';
 import { findInstalledNode } from '../target/installed-node.ts';
 import { ambiguityWarning, classifyLocation } from '../../common/location.ts';
 import { DELIMITERS } from '../../formats/csv-export.ts';
 import { delimiterNamed, FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
 import { FileError } from '../../formats/input.ts';
 import { addressOf, ConnectionLost } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { splitUrls } from '../redact.ts';
 import { DEFAULT_HOST } from '../target/defaults.ts';
 import type { TargetFlags } from '../target/options.ts';
@@ -41,14 +41,13 @@ export async function compareWith(url: string, flags: CompareFlags): Promise<voi
 /** Returns false if the command is for a file. */
 function isLive(file: string | undefined, flags: LiveFlags, fromBackup = false): boolean {
   const { follow, scan, check, cutover, undo, abandon, force, replace } = flags;
-  if (force === true && (cutover ?? undo) !== true)
-    throw new CommandError('--force needs --cutover or --undo');
+  if (force === true && (cutover ?? undo) !== true) throw new CliError('--force needs --cutover or --undo');
   if (replace === true && (follow ?? scan) !== true && !fromBackup)
-    throw new CommandError('--replace needs --follow, or the import of a backup');
+    throw new CliError('--replace needs --follow, or the import of a backup');
   if ((follow ?? scan ?? check ?? cutover ?? undo ?? abandon) === true) return true;
-  if (file === undefined) throw new CommandError('specify a file, or the URL of Redis and --follow');
+  if (file === undefined) throw new CliError('specify a file, or the URL of Redis and --follow');
   if (/^rediss?:\/\//i.test(file))
-    throw new CommandError('with the URL of Redis, pass --follow to copy the data, and later --cutover');
+    throw new CliError('with the URL of Redis, pass --follow to copy the data, and later --cutover');
   return false;
 }
 
@@ -59,9 +58,9 @@ export async function importInto(
 ): Promise<void> {
   const needsBackup = (flags.until ?? flags.prefix ?? flags.memory) !== undefined;
   const fromBackup =
-    file !== undefined && (await isBackup(file).catch(needsBackup ? throwCommandError : () => false));
+    file !== undefined && (await isBackup(file).catch(needsBackup ? throwCliError : () => false));
   if (needsBackup && !fromBackup)
-    throw new CommandError(
+    throw new CliError(
       '--until, --prefix and --memory need a backup, or a --backup-to location that has one',
     );
   if (!isLive(file, flags, fromBackup))
@@ -70,7 +69,7 @@ export async function importInto(
       flags,
     );
   if (flags.allowEviction)
-    throw new CommandError('--allow-eviction needs a file; a cluster evicts nothing until the cutover');
+    throw new CliError('--allow-eviction needs a file; a cluster evicts nothing until the cutover');
   const { transferLive } = await import('./live.ts');
   return transferLive('import', file, flags, await serverOf(flags, '--to', flags.to));
 }
@@ -98,9 +97,9 @@ async function backupImport(location: string, flags: ImportFlags, prepare: Prepa
   const { format, lossy, tornEnd, prefix = '', replace: replaces = false, json } = flags;
   const database = databaseOf(flags.db);
   if (database === 'all')
-    throw new CommandError('--db: specify a number; without it, each key of a backup keeps its database');
+    throw new CliError('--db: specify a number; without it, each key of a backup keeps its database');
   if ([format, lossy, tornEnd, ...Object.values(textOf(flags))].some((value) => value !== undefined))
-    throw new CommandError(
+    throw new CliError(
       `${location} is a backup; omit the options for other files, such as --format, --key and --lossy`,
     );
   const source = await prepareSource([location], flags, findInstalledNode(true), prepare);
@@ -112,10 +111,10 @@ async function backupImport(location: string, flags: ImportFlags, prepare: Prepa
 async function runImport(run: Import, flags: ImportFlags): Promise<void> {
   const { into, toDb } = flags;
   if (into !== undefined && flags.to !== undefined)
-    throw new CommandError('--into is a directory and --to a cluster: pass only one of them');
+    throw new CliError('--into is a directory and --to a cluster: pass only one of them');
   if (into !== undefined) checkDirectory(into);
   if (toDb !== undefined && !DATABASE.test(toDb))
-    throw new CommandError(`--to-db: "${toDb}" is not a valid database; use a number`);
+    throw new CliError(`--to-db: "${toDb}" is not a valid database; use a number`);
   const toDatabase = toDb === undefined ? null : Number(toDb);
   if (into !== undefined) return run(toDatabase, () => Directory.create(into));
   const target = await serverOf(flags, '--to', flags.to);
@@ -163,7 +162,7 @@ function serverOf(flags: TargetFlags, name: string, address?: string): Promise<C
 function checkDirectory(into: string): void {
   const kind = classifyLocation(into);
   if (kind === 'address')
-    throw new CommandError(
+    throw new CliError(
       `--into: "${into.replace(/.*@/s, '…@')}" is an address; pass --to <host>:<port> for a cluster, or start the name of a directory with ./`,
     );
   readFlag('--into', into, readPath);
@@ -174,7 +173,7 @@ function textOf(flags: ImportFlags): TextOptions {
   const { encoding, key, value, header, delimiter, quotes, unescapeFormulas } = flags;
   const character = characterOf(delimiter);
   if (character !== undefined && !/^[^"\r\n]$/u.test(character))
-    throw new CommandError(`--delimiter: "${delimiter}" is not a valid delimiter; use one character, or tab`);
+    throw new CliError(`--delimiter: "${delimiter}" is not a valid delimiter; use one character, or tab`);
   // Commander sets `header` to true unless --no-header is passed.
   return {
     encoding,
@@ -193,15 +192,13 @@ function characterOf(delimiter: string | undefined): string | undefined {
 
 function tableOf(file: string, format: Format, { key, delimiter }: ExportFlags): TextOptions {
   if (format !== 'csv' && (key ?? delimiter) !== undefined)
-    throw new CommandError(`${file} is written as ${format}; --key and --delimiter need --format csv`);
+    throw new CliError(`${file} is written as ${format}; --key and --delimiter need --format csv`);
   const character = characterOf(delimiter) ?? delimiterNamed(file);
   if (!DELIMITERS.includes(character))
-    throw new CommandError(
-      `--delimiter: "${delimiter}" is not supported for exports; use "," ";" "|" or tab`,
-    );
+    throw new CliError(`--delimiter: "${delimiter}" is not supported for exports; use "," ";" "|" or tab`);
   // The column name from `--key` is written to the file without quotes, so it must not need any.
   if (key !== undefined && !/^[\p{L}_][\p{L}\p{N}_.-]*$/u.test(key))
-    throw new CommandError(
+    throw new CliError(
       `--key: "${key}" is not a valid column name; use a letter, then letters, digits, "_", "." or "-"`,
     );
   return { delimiter: character, key };
@@ -211,10 +208,10 @@ async function exportToFile(file: string, flags: ExportFlags): Promise<void> {
   const format = flags.format ?? formatOf(file);
   const table = tableOf(file, format, flags);
   const { from, lossy = false, json } = flags;
-  if (json === true && file === '-') throw new CommandError(JSON_NEEDS_FILE);
+  if (json === true && file === '-') throw new CliError(JSON_NEEDS_FILE);
   const chosen = databaseOf(flags.db);
   if (chosen === 'all')
-    throw new CommandError('--db: specify a number; without it rdb and resp hold all databases');
+    throw new CliError('--db: specify a number; without it rdb and resp hold all databases');
   const isDirectory = from !== undefined && !from.includes('://') && addressOf(from, DEFAULT_HOST) === null;
   const target = isDirectory ? null : await serverOf(flags, '--from', from);
   const database = chosen ?? target?.database ?? null;
@@ -232,7 +229,7 @@ async function exportToFile(file: string, flags: ExportFlags): Promise<void> {
     await exportFile(origin, file, { format, lossy, database, table, json });
   } catch (error) {
     if (!(error instanceof ConnectionLost || error instanceof FileError)) throw error;
-    throw new CommandError(`${error.message}; the export was aborted`, { cause: error });
+    throw new CliError(`${error.message}; the export was aborted`, { cause: error });
   } finally {
     for (const node of opened) node.close();
     await source.close();
@@ -243,13 +240,13 @@ function databaseOf(text: string | undefined): number | 'all' | null {
   if (text === undefined) return null;
   if (text === 'all') return text;
   if (DATABASE.test(text)) return Number(text);
-  throw new CommandError(`--db: "${text}" is not a valid database; use a number, or all`);
+  throw new CliError(`--db: "${text}" is not a valid database; use a number, or all`);
 }
 
 function formatOf(file: string): Format {
   const format = formatNamed(file);
   if (format === null)
-    throw new CommandError(
+    throw new CliError(
       `${file}: can't infer the format from the file extension; pass --format, one of ${FORMATS.join(', ')}`,
     );
   return format;

@@ -20,7 +20,7 @@ import type { ShardReport } from '../shards/rpc.ts';
 import type { BackupStatus } from '../reports/status.ts';
 import { ConfigError } from '../config/values.ts';
 import { Copies } from './copies.ts';
-import type { ArchiveSpace, Retention } from './retention.ts';
+import type { ArchiveSpace, BackupRetention } from './retention.ts';
 import { BackupSchedule } from './schedule.ts';
 import { SharedDisk } from './shared-disk.ts';
 
@@ -111,7 +111,7 @@ export class Backups {
     this.#schedule.start();
   }
 
-  async #reclaim(retention: Retention, bytes: number): Promise<void> {
+  async #reclaim(retention: BackupRetention, bytes: number): Promise<void> {
     if (!this.areOnDataDisk || this.#isReclaiming) return;
     this.#isReclaiming = true;
     const removal = retention

@@ -5,7 +5,8 @@
  */
 import type { Archive } from '../../backup/archive.ts';
 import { type Catalogue, type ArchiveFile, nameOf } from '../../backup/catalogue.ts';
-import { messageOf, OutageError } from '../../backup/errors.ts';
+import { OutageError } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { readEntries, timeOfEntries } from '../../backup/log-file.ts';
 import { asIndex, type Entry, EntryType } from '../../raft/types.ts';
 import type { Wal } from '../../wal/wal.ts';

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Archive, type WriterStatus } from '../../backup/archive.ts';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
-import { Retention, type RetentionOptions } from './retention.ts';
+import { BackupRetention, type BackupRetentionOptions } from './retention.ts';
 
 test.each([
   ['this node', 'n1', 0],
@@ -19,7 +19,7 @@ test.each([
   vi.spyOn(archive, 'isIntact').mockResolvedValue(true);
   vi.spyOn(archive, 'readWriterStatus').mockResolvedValue({ node: writer } as WriterStatus);
   const room = { spareBytes: -1, reserveBytes: 1, negligibleBytes: 0 };
-  const retention = new Retention({
+  const retention = new BackupRetention({
     config: { id: 'n1' },
     archive,
     disk: { room: async () => room, releaseMs: 0 },
@@ -27,7 +27,7 @@ test.each([
     onRemoved() {},
     async onTruncation() {},
     logger: pino({ enabled: false }),
-  } as unknown as RetentionOptions);
+  } as unknown as BackupRetentionOptions);
   await retention.makeRoom({ bytes: 0, mayTruncateLog: true });
   const { backups, logs } = await archive.catalogue();
   expect([backups.length, logs.length]).toEqual([1, logsLeft]);

@@ -14,10 +14,11 @@
 import type { Logger } from 'pino';
 import type { Archive } from '../../backup/archive.ts';
 import { type ArchiveFile, type Catalogue, timeText } from '../../backup/catalogue.ts';
-import { BackupError, messageOf } from '../../backup/errors.ts';
+import { BackupError } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import type { ByteStream } from '../../backup/file.ts';
 import type { Config } from '../config/config.ts';
-import { sizeOf } from '../health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { allocatedBytes } from '../health/disk-usage.ts';
 import { STALL_MS_MAX } from './copies.ts';
 import { type Demand, type FileSize, planRemoval, type Room, totalBytes } from './removal-plan.ts';
@@ -27,7 +28,7 @@ import type { SharedDisk } from './shared-disk.ts';
 const RETRY_GROWTH = 1.05;
 const PARALLEL_STATS = 16;
 
-export interface RetentionOptions {
+export interface BackupRetentionOptions {
   readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep'>;
   readonly archive: Archive;
   /** Null for a bucket. */
@@ -56,7 +57,7 @@ export interface ArchiveSpace {
   readonly room: Room;
 }
 
-export class Retention {
+export class BackupRetention {
   /** Whether a backup before its time would free space. */
   isBackupDue = false;
   /** The time of the newest backup that was removed for space; 0 for none. */
@@ -67,7 +68,7 @@ export class Retention {
    * Set when files were removed from a full location. A backup that is due gets their space before the log.
    */
   hasFreedSpace = false;
-  readonly #options: RetentionOptions;
+  readonly #options: BackupRetentionOptions;
   /** Archived files never change, so each is measured once. */
   #sizes = new Map<string, number>();
   /** Whether the newest backups are intact, by path. */
@@ -85,7 +86,7 @@ export class Retention {
   #removal: Promise<void> = Promise.resolve();
   #problem = '';
 
-  constructor(options: RetentionOptions) {
+  constructor(options: BackupRetentionOptions) {
     this.#options = options;
   }
 
@@ -214,7 +215,7 @@ export class Retention {
       if (plan.truncatesLog) await onTruncation();
     }
     const what = plan.truncatesLog ? 'the end of the archived log' : 'the oldest backups';
-    logger.warn(`${archive.path}: removed ${what} to free ${sizeOf(totalBytes(plan.files, bytesOf))}`);
+    logger.warn(`${archive.path}: removed ${what} to free ${sizeText(totalBytes(plan.files, bytesOf))}`);
   }
 
   /** A corrupt backup must not displace the last one that can be restored. */
@@ -332,7 +333,7 @@ export class Retention {
     const missing = await missingBytes();
     if (missing > 0)
       throw new BackupError(
-        `${archive.path}: paused, because the data needs the rest of this disk; free at least ${sizeOf(missing)}, or set --backup-to to other storage`,
+        `${archive.path}: paused, because the data needs the rest of this disk; free at least ${sizeText(missing)}, or set --backup-to to other storage`,
       );
   }
 }

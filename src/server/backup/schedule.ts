@@ -18,7 +18,8 @@ import type { Logger } from 'pino';
 import { Archive } from '../../backup/archive.ts';
 import { type Mark, nameOf } from '../../backup/catalogue.ts';
 import { isAhead } from '../../backup/clock-readings.ts';
-import { BackupError, BucketFullError, messageOf } from '../../backup/errors.ts';
+import { BackupError, BucketFullError } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { checkMarker } from '../../backup/location.ts';
 import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
@@ -40,7 +41,7 @@ import { type Copies, type Copy, CopyRejected } from './copies.ts';
 import { compareHistory } from './history.ts';
 import { describeNewerBackups } from './newer-backups.ts';
 import { overdueOf } from './overdue.ts';
-import { Retention, type RetentionOptions } from './retention.ts';
+import { BackupRetention, type BackupRetentionOptions } from './retention.ts';
 import { WriterChoice } from './writer-choice.ts';
 
 /** Limits of one archived log file. Its entries are read and verified in one step of a few milliseconds. */
@@ -63,7 +64,7 @@ const HANG_MS = 120_000;
 const STOP_MS_MAX = 2000;
 const DISK_POLL_MS = 5;
 
-export interface ScheduleOptions extends Pick<RetentionOptions, 'disk' | 'otherArchiveTimes'> {
+export interface ScheduleOptions extends Pick<BackupRetentionOptions, 'disk' | 'otherArchiveTimes'> {
   readonly config: Pick<
     Config,
     'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs' | 'requireBackupMarker'
@@ -88,7 +89,7 @@ export interface ScheduleOptions extends Pick<RetentionOptions, 'disk' | 'otherA
 }
 
 export class BackupSchedule {
-  readonly retention: Retention;
+  readonly retention: BackupRetention;
   readonly #options: ScheduleOptions;
   readonly #archive: Archive;
   readonly #choice: WriterChoice;
@@ -133,7 +134,7 @@ export class BackupSchedule {
     this.#startedAtByClock = options.driver.clockTime();
     this.#archive = new Archive(options.target, options.wal.identity.clusterId);
     this.#choice = new WriterChoice(options.config.id, options.config.backupLogEveryMs);
-    this.retention = new Retention({
+    this.retention = new BackupRetention({
       ...options,
       archive: this.#archive,
       isOwn: async (catalogue) => (await compareHistory(this.#archive, catalogue, options)) !== 'other',

@@ -212,14 +212,14 @@ export function size(min: number, max: number): (text: string) => number {
     const value = Math.round(Number(number) * unit);
     if (value < min || value > max) {
       throw new InvalidValue(
-        `is not a usable size; use ${sizeText(min)} to ${sizeText(max)}: bytes, or a number with kb, mb, gb (units of 1024) or k, m, g (units of 1000)`,
+        `is not a usable size; use ${sizeAsSetting(min)} to ${sizeAsSetting(max)}: bytes, or a number with kb, mb, gb (units of 1024) or k, m, g (units of 1000)`,
       );
     }
     return value;
   };
 }
 
-function sizeText(bytes: number): string {
+function sizeAsSetting(bytes: number): string {
   if (bytes % 2 ** 30 === 0) return `${bytes / 2 ** 30}gb`;
   return bytes % 2 ** 20 === 0 ? `${bytes / 2 ** 20}mb` : `${bytes / 2 ** 10}kb`;
 }

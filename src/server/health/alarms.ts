@@ -3,6 +3,7 @@
  * INFO and the log all show the same list. To add an alarm, add a row to {@link RULES}, and the inputs that
  * it needs to {@link AlarmFacts}.
  */
+import { sizeText } from '../../files/size-text.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { countOf, type Ranges } from '../../store/slots/ranges.ts';
 import type { Cause } from '../../transport/identity.ts';
@@ -107,8 +108,6 @@ const MEMORY_FULL = 0.97;
 
 /** A clock that differs from the majority's by this much is skewed. */
 const CLOCK_SKEW_MS = 500;
-
-const SIZES = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
 interface AlarmKind extends Pick<Alarm, 'name' | 'level'> {
   /**
@@ -216,7 +215,7 @@ const RULES: readonly Rule[] = [
       if (outage)
         return `the disk is full: this node can write and acknowledge nothing until there is space again${users}`;
       const where = status.role === 'leader' ? '' : 'where this node leads ';
-      const figures = `${sizeOf(freeBytes)} free, ${sizeOf(neededBytes)} needed`;
+      const figures = `${sizeText(freeBytes)} free, ${sizeText(neededBytes)} needed`;
       return `the disk is almost full: writes are rejected ${where}until there is space again (${figures})${users}`;
     },
     remedy: diskRemedy,
@@ -240,7 +239,7 @@ const RULES: readonly Rule[] = [
     meaning: '97 % of the memory limit for data is used, and no key can be evicted',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
       limitBytes > 0 && usedBytes > limitBytes * MEMORY_FULL && !evicts
-        ? `the memory for keys and values is full: writes that need more are rejected (${sizeOf(usedBytes)} of ${sizeOf(limitBytes)})`
+        ? `the memory for keys and values is full: writes that need more are rejected (${sizeText(usedBytes)} of ${sizeText(limitBytes)})`
         : null,
     remedy: memoryRemedy,
   },
@@ -340,7 +339,7 @@ const RULES: readonly Rule[] = [
     meaning: '80 % of the memory limit for data is used, and no key can be evicted',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
       usedBytes > limitBytes * MEMORY_NEARLY_FULL && usedBytes <= limitBytes * MEMORY_FULL && !evicts
-        ? `keys and values use ${sizeOf(usedBytes)} of the ${sizeOf(limitBytes)} that they may use`
+        ? `keys and values use ${sizeText(usedBytes)} of the ${sizeText(limitBytes)} that they may use`
         : null,
     remedy: memoryRemedy,
   },
@@ -645,7 +644,7 @@ function silentVoters(status: AlarmFacts['status']): MemberStatus[] {
 function diskRemedy({ disk: { freeBytes, neededBytes, outage } }: AlarmFacts): string {
   const files =
     outage && freeBytes >= neededBytes
-      ? `delete files in the file system of --data-dir: ${sizeOf(freeBytes)} are free, but no inodes (df -i), or this user has reached a quota`
+      ? `delete files in the file system of --data-dir: ${sizeText(freeBytes)} are free, but no inodes (df -i), or this user has reached a quota`
       : `free space in the file system of --data-dir${outage ? '' : ', or delete keys'}`;
   return `${files}; the node then resumes automatically`;
 }
@@ -718,11 +717,6 @@ function gracePeriodMs({ electionMs }: Pick<AlarmFacts, 'electionMs'>): number {
 
 function seconds(ms: number): string {
   return `${Math.round(ms / 1000)} s`;
-}
-
-export function sizeOf(bytes: number): string {
-  const at = Math.min(SIZES.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${(bytes / 1024 ** at).toFixed(at === 0 ? 0 : 1)} ${SIZES[at]}`;
 }
 
 function stuckRemedy({ reason, entry, appliedBy }: Stuck): string {

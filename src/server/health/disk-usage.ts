@@ -5,7 +5,7 @@ import { CLUSTER_ID } from '../../backup/archive.ts';
 import { nullIfMissing } from '../../wal/errors.ts';
 import { spaceOf } from '../../wal/file-system-space.ts';
 import type { Clock } from '../clock.ts';
-import { sizeOf } from './alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 
 const STAT_BLOCK_BYTES = 512;
 const CHECK_MS = 1000;
@@ -45,7 +45,7 @@ export async function describeDiskUsage({ dataDir, clusterId, backupDir }: DiskU
   const rest = users.reduce((left, { bytes }) => left - bytes, sizeBytes - freeBytes);
   return [...users, { name: 'other files', bytes: Math.max(0, rest) }]
     .sort((one, other) => other.bytes - one.bytes)
-    .map(({ name, bytes }) => `${sizeOf(bytes)} for ${name}`)
+    .map(({ name, bytes }) => `${sizeText(bytes)} for ${name}`)
     .join(', ');
 }
 

@@ -8,7 +8,7 @@ import { nodeStorage } from '../../wal/node-storage.ts';
 import { clientsMax, openFilesMax } from '../open-files.ts';
 import type { Config } from '../config/config.ts';
 import { warningsOf } from '../config/checks.ts';
-import { sizeOf } from './alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { examineBackupTarget } from './backup-target.ts';
 import { type Finding, finding } from './finding.ts';
 
@@ -54,7 +54,7 @@ export async function examineMachine(config: Config, dataBytes: number): Promise
     ...disk,
     finding(
       'memory',
-      `the node may take ${sizeOf(memory)} of ${sizeOf(there)}`,
+      `the node may take ${sizeText(memory)} of ${sizeText(there)}`,
       memory > there,
       'lower --memory, or the system will kill the node before it starts to reject writes',
     ),
@@ -86,9 +86,9 @@ export function judgeDisk(
     ),
     finding(
       'disk',
-      `${sizeOf(freeBytes)} are free`,
+      `${sizeText(freeBytes)} are free`,
       freeBytes < wanted,
-      `keep ${sizeOf(wanted)} free for snapshots and the log`,
+      `keep ${sizeText(wanted)} free for snapshots and the log`,
     ),
   ];
   const remedy = 'put --data-dir on a disk of this machine';

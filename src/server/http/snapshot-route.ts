@@ -12,7 +12,7 @@ import { once } from 'node:events';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { nameOf } from '../../backup/catalogue.ts';
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import type { Shard } from '../../store/shard/shard.ts';
 import type { Guard } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';

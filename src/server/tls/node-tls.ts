@@ -29,7 +29,7 @@ import { COURIER_PROGRAM, programFile } from '../package-files.ts';
 import type { TlsStatus } from '../reports/status.ts';
 import { hostOf } from '../addresses.ts';
 import { ConfigError } from '../config/values.ts';
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import { type Credentials, credentialsIn, type TlsFiles } from './credentials.ts';
 import { readTlsFile, versionOfFiles } from './files.ts';
 

@@ -1,10 +1,10 @@
 import { expect, test, vi } from 'vitest';
 import { ManualClock } from '../testing/clock.ts';
-import { Retention, RETENTION_MS } from './retention.ts';
+import { HistoryRetention, RETENTION_MS } from './retention.ts';
 
 function member(clock: ManualClock) {
   const [history, save] = [{ grow: vi.fn(), shrink: vi.fn() }, vi.fn()];
-  return { history, save, retention: new Retention({ history, clock, save, onEnded() {} }) };
+  return { history, save, retention: new HistoryRetention({ history, clock, save, onEnded() {} }) };
 }
 
 test.each(['listing', 'watch'] as const)('all members release the history some time after a %s', (use) => {

@@ -13,7 +13,7 @@ const UNSAVED_SHARE = 1 / 10;
 
 export type RetentionReport = Pick<HealthReport, 'isWatched' | 'retainsMs'>;
 
-export interface RetentionOptions {
+export interface HistoryRetentionOptions {
   readonly history: Pick<History, 'grow' | 'shrink'>;
   readonly clock: Pick<Clock, 'monotonic' | 'wall' | 'after'>;
   /** Saves the end of the retention for a restart, in ms since 1970. */
@@ -21,15 +21,15 @@ export interface RetentionOptions {
   readonly onEnded: () => void;
 }
 
-export class Retention {
-  readonly #options: RetentionOptions;
+export class HistoryRetention {
+  readonly #options: HistoryRetentionOptions;
   /** Monotonic times: the end for all members, for the clients of this node, and as it was last saved. */
   #until = -Infinity;
   #ownUntil = -Infinity;
   #savedUntil = -Infinity;
   #cancelTimer: (() => void) | null = null;
 
-  constructor(options: RetentionOptions) {
+  constructor(options: HistoryRetentionOptions) {
     this.#options = options;
   }
 

@@ -4,7 +4,7 @@
  * for a value that takes several commands and is therefore built under a temporary name.
  */
 import { randomBytes } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import {
   addingCommands,
   type Command,
@@ -39,8 +39,7 @@ export function keyCommandsOf(
 ): KeyCommands {
   const dump = (): string => {
     const payload = dumpOf(value, 0);
-    if (payload === null)
-      throw new CommandError(`${quoted(key)} is too large for an import; use kvorum restore`);
+    if (payload === null) throw new CliError(`${quoted(key)} is too large for an import; use kvorum restore`);
     return payload;
   };
   const isLarge = (isString(value) ? value.length : value.bytes) > LARGE_BYTES;

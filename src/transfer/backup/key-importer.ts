@@ -1,5 +1,5 @@
 /** Writes the keys of a loaded backup to a target, and counts what becomes of them. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { inBatchesOf } from '../../files/batches.ts';
 import type { Command } from '../../formats/commands.ts';
 import type { ReadCommand } from '../../formats/format.ts';
@@ -103,6 +103,6 @@ export class KeyImporter {
       else if (failure === null || outcome.code !== 'EXECABORT')
         failure = `${described(args)} was rejected: ${outcome.text}`;
     }
-    if (failure !== null) throw new CommandError(failure);
+    if (failure !== null) throw new CliError(failure);
   }
 }

@@ -1,6 +1,6 @@
 /** Tries the cluster as the applications of Redis will meet it: with their login and their kind of client. */
 import { randomUUID } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Address, CONNECT_MS_MAX, distinct, nameOf, NEEDS_TLS } from '../../resp-client/address.ts';
 import { Connection } from '../../resp-client/connection.ts';
 import {
@@ -24,7 +24,7 @@ export async function checkClients(service: Service, link: ClusterLink, found: F
   await found.examine('users', () => checkUsers(service.redis, link, found));
   await found.examine('the kind of client', async () => {
     const ranges = await link.slots();
-    if (ranges instanceof ReplyError) throw new CommandError(ranges.text);
+    if (ranges instanceof ReplyError) throw new CliError(ranges.text);
     const nodes = distinct(ranges.flatMap((range) => range.nodes));
     const problems: (readonly [problem: string, node: string])[] = [];
     await Promise.all(
@@ -120,7 +120,7 @@ async function whyUnsuitable(
     return written instanceof ReplyError && written.code === 'MOVED'
       ? 'clients of a single Redis get MOVED at followers; start the nodes with --cluster-enabled no or --standalone'
       : null;
-  if (port === undefined) throw new CommandError(`${nameOf(address)} does not report its Sentinel port`);
+  if (port === undefined) throw new CliError(`${nameOf(address)} does not report its Sentinel port`);
   if (port === '0')
     return 'Redis has Sentinels, and the cluster has none; start the nodes with --sentinel-port';
   const { node } = await Sentinel.open({ address: { ...address, port: Number(port) }, master }, redis.target);

@@ -1,10 +1,10 @@
 /** Checks before an import what will not work, fit or carry over. Changes nothing on either side. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { TargetCapabilities } from '../../files/load.ts';
 import { quoted } from '../../formats/format.ts';
 import { UNKNOWN_COMMAND } from '../../formats/replay/checks.ts';
 import { accepted, fieldsOf, infoOf, itemsOf, ReplyError } from '../../resp-client/replies.ts';
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { SECONDS_DEFAULT, SIZE_DEFAULT } from '../../store/types/stream-producers.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { statusOf } from '../cluster/copier.ts';
@@ -128,7 +128,7 @@ async function checkCapacity({ redis, link, abilities, infos, found }: Check): P
   }
   const [keys, bytes] = [await source.size(), sumOf(infos, 'used_memory_dataset')];
   const limit = Number(infoOf((await link.ask([['INFO', 'memory']]))[0]).get('maxmemory'));
-  const memory = `Redis holds ${sizeOf(bytes)} of data, and the cluster has room for ${sizeOf(limit)}, where it may take twice as much, or more for long lists and large sets`;
+  const memory = `Redis holds ${sizeText(bytes)} of data, and the cluster has room for ${sizeText(limit)}, where it may take twice as much, or more for long lists and large sets`;
   const remedy = 'give its nodes more --memory, or raise maxmemory';
   if (!infos[0]?.has('used_memory_dataset')) found.unexamined.push('the size of the data (INFO omits it)');
   else if (limit > 0 && keys > 0 && bytes > limit) found.errors.push(`${memory}; ${remedy}`);
@@ -160,8 +160,7 @@ async function checkTypes({ redis, infos, flags, found }: Check): Promise<void> 
   for (const database of (await source.sizes()).keys())
     for await (const page of source.keys(database))
       for (const [{ ask }, keys] of source.byPart(page)) {
-        if (count >= SAMPLED_KEYS_MAX)
-          throw new CommandError(`only the first ${formatCount(count)} were read`);
+        if (count >= SAMPLED_KEYS_MAX) throw new CliError(`only the first ${formatCount(count)} were read`);
         count += keys.length;
         for (const [at, reply] of (
           await inDatabase(ask, database)(keys.map((key) => ['TYPE', key]))
@@ -177,7 +176,7 @@ async function checkTypes({ redis, infos, flags, found }: Check): Promise<void> 
 
 async function checkSizes({ redis, abilities, infos, flags, found }: Check): Promise<void> {
   const { requestBytesMax = Infinity } = abilities;
-  if (requestBytesMax === Infinity) throw new CommandError("the cluster's max-request-bytes can't be read");
+  if (requestBytesMax === Infinity) throw new CliError("the cluster's max-request-bytes can't be read");
   if (infos.every((info) => Number(info.get('used_memory')) < MEASURED_SHARE * requestBytesMax)) return;
   const keysMax = flags.check === true ? Infinity : SAMPLED_KEYS_MAX;
   await checkValueSizes(DataSet.ofRedis(redis), { requestBytesMax, keysMax }, found);
@@ -228,7 +227,7 @@ async function checkSetting({ redis, link, infos, found }: Check, name: string):
     infos[0]?.get(name.replaceAll('-', '_')) ??
     itemsOf(await redis.primaries[0].node.call('CONFIG', 'GET', name))[1];
   const [ours] = await link.ask([['CONFIG', 'GET', name]]);
-  if (typeof theirs !== 'string') throw new CommandError('CONFIG GET omits it');
+  if (typeof theirs !== 'string') throw new CliError('CONFIG GET omits it');
   if (ours instanceof ReplyError || theirs !== itemsOf(ours)[1])
     found.warnings.push(
       `${name} is not copied; if applications rely on it, send the cluster CONFIG SET ${name} "${theirs}"`,

@@ -6,7 +6,7 @@
  * so it compares no clocks. If Redis has neither TIME nor `server_time_usec` in INFO, its clock is reported
  * as not examined, and `kvorum compare` assumes that it has this machine's time.
  */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Clock, describeLead, LOCAL_CLOCK, readClock } from '../data/clocks.ts';
 import type { DataSet } from '../data/data-set.ts';
 import type { Read } from '../data/scan.ts';
@@ -43,7 +43,7 @@ export async function checkSkew(
 export async function requireHarmlessSkew(transfer: Transfer, warn: Note): Promise<boolean> {
   const found = new Findings();
   const losesKeys = await checkSkew(transfer, found);
-  if (found.errors.length > 0) throw new CommandError(found.errors.join('; '));
+  if (found.errors.length > 0) throw new CliError(found.errors.join('; '));
   for (const warning of found.warnings) warn(warning);
   for (const item of found.unexamined) warn(`not examined: ${item}`);
   return losesKeys;

@@ -1,9 +1,9 @@
 /** Finds values that an application could not write to the cluster, because no request can hold them. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { requestBytes } from '../../formats/commands.ts';
 import { quoted } from '../../formats/format.ts';
 import type { ValuePiece } from '../../formats/pieces.ts';
-import { sizeOf } from '../../server/health/alarms.ts';
+import { sizeText } from '../../files/size-text.ts';
 import { type DataSet, inDatabase } from '../data/data-set.ts';
 import { KeyChanged, KeyReader } from '../data/key-reader.ts';
 import { largeValue } from '../data/large-values.ts';
@@ -34,7 +34,7 @@ export async function checkValueSizes(source: DataSet, limits: Limits, found: Fi
   } finally {
     if (count > 0)
       found.warnings.push(
-        `${formatCounted(count, 'key has a value that is', 'keys have values that are')} too large for the cluster's max-request-bytes of ${sizeOf(limits.requestBytesMax)}, up to ${sizeOf(largest.bytes)} in ${largest.name}. ` +
+        `${formatCounted(count, 'key has a value that is', 'keys have values that are')} too large for the cluster's max-request-bytes of ${sizeText(limits.requestBytesMax)}, up to ${sizeText(largest.bytes)} in ${largest.name}. ` +
           'Applications could not write such a value again, and the import may stop at one that is not a plain string; raise that setting on all nodes (up to 128mb), or split the value',
       );
   }
@@ -50,7 +50,7 @@ async function* largeKeys(
     for await (const page of source.keys(database))
       for (const [{ ask }, own] of source.byPart(page)) {
         if (count >= keysMax)
-          throw new CommandError(`only the first ${formatCount(count)} keys were read; --check reads all`);
+          throw new CliError(`only the first ${formatCount(count)} keys were read; --check reads all`);
         count += own.length;
         const read = inDatabase(ask, database);
         for await (const { keys, bytes } of inGroups(read, own, bytesMax))

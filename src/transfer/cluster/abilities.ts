@@ -13,7 +13,7 @@ import {
   WRONG_ARITY,
 } from '../../formats/replay/checks.ts';
 import { crossesSlots, needsAllShards } from '../../formats/replay/slots.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { ClusterLink } from './cluster-link.ts';
 import { forbidsDatabase, infoOf, itemsOf, type Reply, ReplyError } from '../../resp-client/replies.ts';
 
@@ -32,7 +32,7 @@ export async function abilitiesOf(link: ClusterLink): Promise<TargetCapabilities
   const arities = new Map(aritiesIn(table));
   const isKvorum = arities.has('kvorum.session');
   if (!isKvorum && link.shards.length > 1)
-    throw new CommandError(
+    throw new CliError(
       `the target is a Redis Cluster of ${link.shards.length} shards, and an import needs all keys in one; nothing was imported`,
     );
   const hasShards = isKvorum && ((await link.shardCount()) ?? link.shards.length) > 1;

@@ -3,7 +3,7 @@
  * after passing errors. Writes that must run only once go through `session-writer.ts`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Command } from '../../formats/commands.ts';
 import {
   type Address,
@@ -33,7 +33,7 @@ interface LinkOptions extends Credentials {
 }
 
 /** No node has responded, or none has accepted a command in time. */
-export class ClusterUnavailable extends CommandError {}
+export class ClusterUnavailable extends CliError {}
 
 export class ClusterLink {
   /** If set, the link reports here that the cluster has accepted nothing for long, and keeps retrying. */
@@ -190,7 +190,7 @@ export class ClusterLink {
       this.#connections.get(nameOf(address)) ?? (this.#isClosed ? null : await this.#connect(address));
     if (open === null || this.#isClosed) {
       open?.node.close();
-      throw new CommandError('the connection to the cluster is closed');
+      throw new CliError('the connection to the cluster is closed');
     }
     this.#connections.set(nameOf(address), open);
     return open;

@@ -5,7 +5,7 @@ import type { Command } from '../../formats/commands.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { TransferState } from '../../store/shard/transfer.ts';
 import { nameOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type ClusterLink, inTransaction } from './cluster-link.ts';
 import { infoOf, itemsOf, type Reply, ReplyError } from '../../resp-client/replies.ts';
 
@@ -34,12 +34,12 @@ export interface TransferStatus extends TransferState {
 }
 
 /** The cluster no longer accepts the batches of this copier. */
-export class TransferEnded extends CommandError {}
+export class TransferEnded extends CliError {}
 
 /** Sends a subcommand of KVORUM.TRANSFER, and throws if it is rejected. */
 export async function transferCall(link: ClusterLink, ...args: string[]): Promise<Reply> {
   const [reply = null] = await link.ask([[TRANSFER, ...args]]);
-  if (reply instanceof ReplyError) throw new CommandError(reply.text.replace(/^[A-Z]+ /, ''));
+  if (reply instanceof ReplyError) throw new CliError(reply.text.replace(/^[A-Z]+ /, ''));
   return reply;
 }
 
@@ -56,15 +56,15 @@ export async function requireTransfers(
   const info = infoOf((await link.ask([['INFO', 'raft']]))[0]);
   const id = info.get('raft_cluster_id');
   if (id === undefined)
-    throw new CommandError(
+    throw new CliError(
       `${nameOf(link.address)} is not a kvorum node, or its user may not run INFO; Redis is the first argument, and the cluster --url`,
     );
   if (((await link.shardCount()) ?? 1) > 1)
-    throw new CommandError(
+    throw new CliError(
       'this command needs a cluster of one shard: import into one shard, and add the others after the cutover',
     );
   if (Number(info.get('raft_cluster_version') ?? 0) < version)
-    throw new CommandError(
+    throw new CliError(
       `this command needs version ${version} of the cluster: upgrade all nodes, then run kvorum cluster finalize`,
     );
   return id;
@@ -123,7 +123,7 @@ export class Copier {
       const [reply] = await link.ask([start]);
       if (!(reply instanceof ReplyError)) break;
       if (reply.code !== 'INUSE' || performance.now() > deadline)
-        throw new CommandError(reply.text.replace(/^[A-Z]+ /, ''));
+        throw new CliError(reply.text.replace(/^[A-Z]+ /, ''));
     }
     const status = await statusOf(link);
     if (status?.copier !== name) throw new TransferEnded(`another process has taken over the ${direction}`);
@@ -170,7 +170,7 @@ export class Copier {
     if (error?.code === 'ENDED') throw new TransferEnded(ENDED);
     if (error === undefined) this.cutover = results[0] as string;
     else if (error.code === 'APPLIED') await this.#requirePosition(at);
-    else if (commands.length === 0) throw new CommandError(`the cluster rejects writes: ${error.text}`);
+    else if (commands.length === 0) throw new CliError(`the cluster rejects writes: ${error.text}`);
     else return { error, isOfCommand: results.length > 0 && !/^(?:OOM|NOPERM)$/.test(error.code) };
     this.#batch++;
     return null;
@@ -182,6 +182,6 @@ export class Copier {
   async #requirePosition([source, position]: readonly string[]): Promise<void> {
     if (source === undefined || new Map((await statusOf(this.#link))?.positions).get(source) === position)
       return;
-    throw new CommandError('the cluster has applied another batch than expected; run this command again');
+    throw new CliError('the cluster has applied another batch than expected; run this command again');
   }
 }

@@ -5,7 +5,7 @@
  * shard, and only warns if it cannot.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { counted } from '../../files/plurals.ts';
 import { type Address, ConnectionLost } from '../../resp-client/address.ts';
 import { infoOf } from '../../resp-client/replies.ts';
@@ -61,7 +61,7 @@ export class EvictionCheck {
     }
     this.#checkedAt = performance.now();
     if (evicted === 0) return;
-    throw new CommandError(
+    throw new CliError(
       `the target has evicted ${counted(evicted, 'key')} during the import; raise its maxmemory or --memory, or pass --allow-eviction`,
     );
   }

@@ -1,5 +1,5 @@
 /** Connects to one node, logs in, and asks for its place in the cluster. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { utf8Of } from '../../formats/text.ts';
 import { type Address, ConnectionLost, type Credentials, NEEDS_TLS } from '../../resp-client/address.ts';
 import { Connection } from '../../resp-client/connection.ts';
@@ -37,9 +37,9 @@ export async function handshake(
     const slots = await ask(node, 'CLUSTER', 'SLOTS');
     if (isUnknownCommand(slots)) rejectSentinel(address, [await ask(node, 'ROLE')]);
     const hint = source === undefined ? '' : ` (the password came from ${source})`;
-    if (login instanceof ReplyError) throw new CommandError(`${node.name} replied: ${login.text}${hint}`);
+    if (login instanceof ReplyError) throw new CliError(`${node.name} replied: ${login.text}${hint}`);
     if (slots instanceof ReplyError && slots.code === 'NOAUTH')
-      throw new CommandError(`${node.name} replied: ${slots.text} Pass --password.`);
+      throw new CliError(`${node.name} replied: ${slots.text} Pass --password.`);
     const ranges = rangesIn(slots, address.host);
     const id = ranges.some(({ nodes }) => nodes.length > 1) ? await ask(node, 'CLUSTER', 'MYID') : null;
     return { node, id: typeof id === 'string' ? id : null, ranges };
@@ -67,7 +67,7 @@ async function ask(node: Connection, ...request: string[]): Promise<Reply> {
   const [reply = null] = await askTopology(node, [request]);
   if (!(reply instanceof ReplyError)) return reply;
   if (isClientLimit(reply)) throw new NotAdmitted(node, reply);
-  if (reply.text.startsWith(NEEDS_TLS)) throw new CommandError(`${node.name} replied: ${reply.text}`);
+  if (reply.text.startsWith(NEEDS_TLS)) throw new CliError(`${node.name} replied: ${reply.text}`);
   return reply;
 }
 

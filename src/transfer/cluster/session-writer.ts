@@ -18,7 +18,7 @@ import {
   slotOf,
 } from '../../formats/replay/slots.ts';
 import { type Address, ConnectionLost, nameOf, movedTo } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type ClusterLink, executed, inTransaction } from './cluster-link.ts';
 import { passingErrorIn, TryAgain, UNKNOWN } from './passing-errors.ts';
 import { ownerOf, type SlotRange } from './slot-map.ts';
@@ -143,7 +143,7 @@ export class SessionWriter implements ImportTarget {
   async #checkScope(args: Command): Promise<void> {
     const objection = needsAllShards(args);
     if (objection !== null && (await this.#link.shardCount()) !== 1)
-      throw new CommandError(`the target has several shards now, and ${described(args)} ${objection}`);
+      throw new CliError(`the target has several shards now, and ${described(args)} ${objection}`);
   }
 
   /** Resolves when all groups have their replies. */
@@ -218,7 +218,7 @@ export class SessionWriter implements ImportTarget {
 function requireNotRun(groups: readonly Group[]): void {
   const unknown = groups.find(({ mayHaveRun }) => mayHaveRun);
   if (unknown !== undefined)
-    throw new CommandError(`the last commands may or may not have been applied: ${unknown.lastError?.text}`);
+    throw new CliError(`the last commands may or may not have been applied: ${unknown.lastError?.text}`);
 }
 
 function newGroup(slot: number | null): Group {

@@ -8,7 +8,7 @@ import type { Entry } from '../../formats/format.ts';
 import { CorruptFile, Input } from '../../formats/input.ts';
 import { readParts, readVersion } from '../../formats/rdb/parts.ts';
 import { type Address, ConnectionLost, nameOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { ClusterLink } from './cluster-link.ts';
 import { isPassing, TryAgain } from './passing-errors.ts';
 import { ReplyError, IDLE_TIMEOUT_MS, pipeline, plainOf } from '../../resp-client/replies.ts';
@@ -51,7 +51,7 @@ export async function requestSnapshot(node: Connection): Promise<Snapshot | Repl
 export async function snapshotsOfShards(link: ClusterLink, opened: Connection[]): Promise<Snapshot[]> {
   return link.retry(async (attempt) => {
     const ranges = await link.slots();
-    if (ranges instanceof ReplyError) throw new CommandError(`${ranges.text}; ${NEEDS_PERMISSIONS}`);
+    if (ranges instanceof ReplyError) throw new CliError(`${ranges.text}; ${NEEDS_PERMISSIONS}`);
     const shards = new Map(ranges.map(({ nodes }) => [nodes.map(nameOf).join(), nodes]));
     // Each attempt uses the next node of each shard.
     const asked = [...shards.values()].flatMap((nodes) => nodes[attempt % nodes.length] ?? []);
@@ -79,7 +79,7 @@ async function snapshotAt(
     if (!(snapshot instanceof ReplyError)) return snapshot;
     const message = `${nameOf(address)} replied: ${snapshot.text}`;
     if (isPassing(snapshot)) return message;
-    throw new CommandError(`${message}; ${NEEDS_PERMISSIONS}`);
+    throw new CliError(`${message}; ${NEEDS_PERMISSIONS}`);
   } catch (error) {
     if (error instanceof ConnectionLost || error instanceof CorruptFile) return error.message;
     throw error;
@@ -126,7 +126,7 @@ export async function* entriesIn(
     }
   } catch (error) {
     if (!(error instanceof CorruptFile) || error.wholeTo === null) throw error;
-    throw new CommandError(
+    throw new CliError(
       `${snapshot.file} sent an incomplete snapshot; see the log of that node, and export again`,
       { cause: error },
     );

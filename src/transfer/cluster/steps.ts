@@ -2,7 +2,7 @@
  * Runs each command in its database, in steps of one batch each. Each step includes its own SELECT, so it can
  * be retried on a new connection.
  */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Command } from '../../formats/commands.ts';
 import type { ReadCommand } from '../../formats/format.ts';
 import { runsAnywhere } from '../../formats/replay/databases.ts';
@@ -31,7 +31,7 @@ export class Steps {
   }
 
   async run(commands: readonly ReadCommand[]): Promise<readonly Reply[] | null> {
-    if (this.#awaitingReply) throw new CommandError('the target has not replied to the last batch');
+    if (this.#awaitingReply) throw new CliError('the target has not replied to the last batch');
     const step: Command[] = [];
     let selected = this.#hasSelected ? null : 0;
     const places = commands.map(({ args, database }) => {

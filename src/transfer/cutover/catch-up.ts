@@ -1,6 +1,6 @@
 /** Waits until the copier of a transfer has copied the writes that its source has acknowledged by now. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { statusOf, type TransferStatus } from '../cluster/copier.ts';
 import { parsePosition } from '../import/position.ts';
@@ -29,12 +29,12 @@ export async function awaitStatus(
 ): Promise<void> {
   for (let polls = 0; ; await sleep(polls++ < 200 ? POLL_MS : 10 * POLL_MS)) {
     const status = await statusOf(link);
-    if (status === null || status.isFinished) throw new CommandError('the transfer has ended meanwhile');
+    if (status === null || status.isFinished) throw new CliError('the transfer has ended meanwhile');
     if (status.behindMs !== null && isReached(status)) return;
     // Throws if the transfer has diverged meanwhile.
     actionFor('cutover', status.direction, status);
     if (isCopierSilent(status))
-      throw new CommandError(`kvorum ${status.direction} --follow is not running; start it again`);
+      throw new CliError(`kvorum ${status.direction} --follow is not running; start it again`);
     await check(status);
   }
 }
@@ -42,7 +42,7 @@ export async function awaitStatus(
 export async function catchUp(wait: Wait): Promise<void> {
   const { link, redis } = wait;
   const start = await statusOf(link);
-  if (start === null) throw new CommandError('the transfer has ended meanwhile');
+  if (start === null) throw new CliError('the transfer has ended meanwhile');
   if (start.direction === 'export')
     return awaitStatus(wait, ({ firstChange }) => (firstChange ?? Infinity) > (start.lastChange ?? 0));
   if (isByScan(start))
@@ -57,7 +57,7 @@ export async function catchUp(wait: Wait): Promise<void> {
     start.behindMs !== null &&
     positionsIn(start).some((position, at) => position && !hasHistory(at, position.id))
   )
-    throw new CommandError(
+    throw new CliError(
       `this Redis is not the one that the import from ${start.peer} follows, or it has restarted; see the output of --follow`,
     );
   return awaitStatus(wait, (status) =>

@@ -12,7 +12,7 @@
  * 5. Verify that Redis is still paused, has accepted no write, and has not failed over.
  */
 import { randomUUID } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { quoted } from '../../formats/format.ts';
 import { checkClients } from '../check/clients.ts';
 import { Findings } from '../check/findings.ts';
@@ -75,16 +75,16 @@ async function verifyFinished(
   const finished = `the cutover of the ${direction} has already finished`;
   if (!sealed.hasCounters) return;
   if (!current.hasServersOf(sealed))
-    throw new CommandError(
+    throw new CliError(
       `${finished}, but this Redis is another one, or has since restarted, failed over or evicted keys; kvorum compare shows what differs`,
     );
   if (direction === 'export') return;
   if (!current.hasDataOf(sealed))
-    throw new CommandError(
+    throw new CliError(
       `${finished}, but Redis has since accepted writes that the cluster does not have; see kvorum compare, or go back with --undo if no client has written to the cluster`,
     );
   if ((await isPaused(redis)) === false)
-    throw new CommandError(
+    throw new CliError(
       `${finished}, but Redis is no longer paused, and writes there would be lost; stop it, or go back with --undo`,
     );
   if (redis.entry.role === 'sentinel' || redis.isCluster)
@@ -165,7 +165,7 @@ class Cutover {
     const { direction, flags, note } = this.#options;
     const again = direction === 'import' ? '--abandon and --follow' : '--follow --replace';
     if (flags.lossy !== true)
-      throw new CommandError(
+      throw new CliError(
         `${difference}; see kvorum compare. Write them again at the source, copy everything again with ${again}, or accept that with --cutover --lossy`,
       );
     this.#isComplete = false;
@@ -176,11 +176,11 @@ class Cutover {
   async #moveWrites(procedure: Procedure, suspects: readonly Suspect[]): Promise<number> {
     const startedAt = performance.now();
     const interruption = new AbortController();
-    const interrupt = (): void => interruption.abort(new CommandError('interrupted'));
+    const interrupt = (): void => interruption.abort(new CliError('interrupted'));
     const check = (): void => {
       interruption.signal.throwIfAborted();
       if (!this.#isByScan && performance.now() - startedAt > STOP_MS_MAX)
-        throw new CommandError(`the last writes were not copied within ${STOP_MS_MAX / 1000} s`);
+        throw new CliError(`the last writes were not copied within ${STOP_MS_MAX / 1000} s`);
     };
     for (const signal of SIGNALS) process.once(signal, interrupt);
     try {
@@ -199,7 +199,7 @@ class Cutover {
       return seconds;
     } catch (error) {
       const state = await this.#rollBack(procedure);
-      throw new CommandError(`${failureOf(error)}; ${state}`, { cause: error });
+      throw new CliError(`${failureOf(error)}; ${state}`, { cause: error });
     } finally {
       for (const signal of SIGNALS) process.off(signal, interrupt);
     }
@@ -230,7 +230,7 @@ async function approach(link: ClusterLink, redis: Redis, lagMs: number): Promise
     if (performance.now() < deadline) return;
     const state =
       behindMs === null ? 'has not copied all keys' : `is still ${(behindMs / 1000).toFixed(1)} s behind`;
-    throw new CommandError(
+    throw new CliError(
       `the transfer ${state}, so nothing was changed; wait, or reduce the writes at the source`,
     );
   };

@@ -1,6 +1,6 @@
 /** `--cutover --force`: ends an import without its source, whose last writes may be lost. */
 import { randomUUID } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import {
   CONFIRMED_CUTOVER,
   LEFT_OUT,
@@ -25,9 +25,7 @@ export async function forceCutover({ link, note }: CutoverContext): Promise<Forc
   const status = await statusOf(link);
   if (actionFor('force', 'import', status) === 'none' || status === null) return null;
   if (status.behindMs === null)
-    throw new CommandError(
-      'the import has not copied all keys; run it again, or delete the copy with --abandon',
-    );
+    throw new CliError('the import has not copied all keys; run it again, or delete the copy with --abandon');
   const name = FORCED + randomUUID();
   await transferCall(link, 'CUTOVER', 'BEGIN', name);
   const isOver = (current: TransferStatus): boolean =>

@@ -1,5 +1,5 @@
 /** The parts of a cutover that differ between an import and an export. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import {
   CONFIRMED_CUTOVER,
   LEFT_OUT,
@@ -42,18 +42,17 @@ export async function requireSameRedis(
   { link, clusterId }: CutoverContext,
 ): Promise<TransferStatus> {
   const status = await statusOf(link);
-  if (status === null || status.isFinished) throw new CommandError('the transfer has ended meanwhile');
+  if (status === null || status.isFinished) throw new CliError('the transfer has ended meanwhile');
   const { direction, identity, peer } = status;
-  if (status.copier === '')
-    throw new CommandError(`kvorum ${direction} --follow is not running; start it again`);
-  if (await redis.isResharding()) throw new CommandError(RESHARDED);
+  if (status.copier === '') throw new CliError(`kvorum ${direction} --follow is not running; start it again`);
+  if (await redis.isResharding()) throw new CliError(RESHARDED);
   const isSame =
     direction === 'export'
       ? (await Identity.of(redis, clusterId)).hasServersOf(new Identity(identity))
       : identity === (await identityOfImport(redis, isByScan(status))) &&
         whyUnrelated(sourcesOf(status), await observe(redis)) === null;
   if (isSame) return status;
-  throw new CommandError(
+  throw new CliError(
     `this Redis is not the one of the ${direction} (${peer}), or it has restarted, failed over, moved slots or evicted keys; see the output of --follow`,
   );
 }
@@ -70,7 +69,7 @@ export async function importProcedure(
   const seal = async (): Promise<Identity> => {
     await fence.makeFinal();
     const current = await Identity.of(redis, clusterId);
-    if (!current.hasDataOf(fenced)) throw new CommandError('Redis has accepted writes in spite of its pause');
+    if (!current.hasDataOf(fenced)) throw new CliError('Redis has accepted writes in spite of its pause');
     return current;
   };
   return {
@@ -78,7 +77,7 @@ export async function importProcedure(
     async drain(name, giveUp) {
       const check = async ({ cutover }: TransferStatus): Promise<void> => {
         giveUp();
-        if (cutover !== name) throw new CommandError('this cutover was undone, or another has replaced it');
+        if (cutover !== name) throw new CliError('this cutover was undone, or another has replaced it');
         await fence.renew();
       };
       // Recorded first, so that the copier can remove the fence if this process dies.
@@ -91,7 +90,7 @@ export async function importProcedure(
     },
     seal,
     async verify() {
-      if ((await isPaused(redis)) === false) throw new CommandError('Redis is no longer paused');
+      if ((await isPaused(redis)) === false) throw new CliError('Redis is no longer paused');
       await seal();
     },
     release: () => releaseService(service),
@@ -110,7 +109,7 @@ export function exportProcedure(service: Service, context: CutoverContext): Proc
     ],
     async drain(name, check) {
       if ((await isPaused(redis, PAUSED_MS)) === true)
-        throw new CommandError('Redis is paused, and would accept no writes');
+        throw new CliError('Redis is paused, and would accept no writes');
       await requireWritesAccepted(redis);
       // The start of the export may not have reached them all.
       for (const sentinel of service.sentinels) if (await sentinel.isSuspended()) await sentinel.resume();
@@ -119,7 +118,7 @@ export function exportProcedure(service: Service, context: CutoverContext): Proc
       // Otherwise a failover of Redis would lose writes that the cluster has acknowledged.
       const lagging = await service.awaitReplicas(REPLICAS_MS_MAX);
       if (lagging !== undefined)
-        throw new CommandError(
+        throw new CliError(
           `the replica ${lagging.name} is not in sync with its primary; run the cutover again when it is, or stop it`,
         );
     },
@@ -130,7 +129,7 @@ export function exportProcedure(service: Service, context: CutoverContext): Proc
         change !== null &&
         !(change.startsWith(OTHER_CLIENTS) && positionOf(status, LEFT_OUT) !== undefined)
       )
-        throw new CommandError(`${change}; see the output of --follow`);
+        throw new CliError(`${change}; see the output of --follow`);
       await service.requireNoFailover();
       return Identity.of(redis, clusterId, counters);
     },
@@ -139,7 +138,7 @@ export function exportProcedure(service: Service, context: CutoverContext): Proc
       const status = await statusOf(link);
       if (status !== null && positionOf(status, LEFT_OUT) !== undefined) return;
       if (!(await Identity.of(redis, clusterId)).hasDataOf(sealed))
-        throw new CommandError('another client has changed Redis during the cutover');
+        throw new CliError('another client has changed Redis during the cutover');
     },
     release: async () => [],
   };

@@ -3,7 +3,7 @@ import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { requireTransfers, statusOf, transferCall } from '../cluster/copier.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Note } from '../reporter.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 
 const PREPARING = 'preparing:';
 /** The prefix of a cutover that does not touch Redis. */
@@ -40,9 +40,7 @@ export async function cancelCutover(
 
 export async function requireNoCutover(link: ClusterLink): Promise<void> {
   if ((await statusOf(link))?.cutover)
-    throw new CommandError(
-      'a cutover is running or has just finished; run this command again when it has ended',
-    );
+    throw new CliError('a cutover is running or has just finished; run this command again when it has ended');
 }
 
 /** Reopens a finished transfer. Throws if the cluster has accepted a write since. */

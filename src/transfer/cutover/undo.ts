@@ -1,5 +1,5 @@
 /** `--undo`: gives the writes back to the source, after a cutover that no client has followed. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { statusOf, type TransferStatus } from '../cluster/copier.ts';
 import { observe, sourcesOf, whyUnrelated } from '../import/lineage.ts';
 import { countersOf, Identity } from '../redis/counters.ts';
@@ -24,7 +24,7 @@ export async function undoCutover(
     const redis = await Redis.openWhenReady(target);
     try {
       const reason = direction === 'import' ? whyUnrelated(sourcesOf(status), await observe(redis)) : null;
-      if (reason !== null) throw new CommandError(`${reason}; nothing was changed`);
+      if (reason !== null) throw new CliError(`${reason}; nothing was changed`);
       if (action === 'revert') await revert(redis, status, context);
     } finally {
       redis.close();
@@ -49,8 +49,8 @@ async function revert(
     new Identity(status.identity),
   );
   if (!isImport && (!isUnchanged || changeSinceRecord(status, counters) !== null))
-    throw new CommandError(`Redis has changed since the cutover, or is another one; ${remedy}`);
+    throw new CliError(`Redis has changed since the cutover, or is another one; ${remedy}`);
   await revertCutover(link, status.cutover).catch((error: unknown) => {
-    throw new CommandError(`${failureOf(error)}; ${remedy}`, { cause: error });
+    throw new CliError(`${failureOf(error)}; ${remedy}`, { cause: error });
   });
 }

@@ -4,7 +4,7 @@
  */
 import { EVERY_SLOT } from '../../backup/shard-part.ts';
 import type { Entry } from '../../formats/format.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Note } from '../reporter.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
 import { forbidsDatabase, itemsOf, ReplyError, pipeline } from '../../resp-client/replies.ts';
@@ -67,7 +67,7 @@ export async function serverOrigin(link: ClusterLink, opened: Connection[], note
     if (await mayHaveShards(link)) return originOfShards(link, opened);
     return scanned(ask, places, `a snapshot was rejected (${snapshot.text})`, async () => {
       if (await mayHaveShards(link))
-        throw new CommandError(`a shard may have been added, so keys may be missing; ${NEEDS_PERMISSIONS}`);
+        throw new CliError(`a shard may have been added, so keys may be missing; ${NEEDS_PERMISSIONS}`);
     });
   }
   const { input, version, slots } = snapshot;
@@ -128,7 +128,7 @@ async function redisClusterOrigin(link: ClusterLink, opened: Connection[], note:
   }
   return scanned(ask, places, `${opened.length} shards were scanned`, async () => {
     if ((await owners()) !== before)
-      throw new CommandError(
+      throw new CliError(
         'slots have moved between shards, so keys may be missing; export again when the migration has finished',
       );
   });
@@ -168,7 +168,7 @@ async function placesOf(step: Read, databases: readonly number[]): Promise<Shard
     const selecting: Read = async (requests) => {
       const [selected, ...replies] = await step([['SELECT', String(database)], ...requests]);
       if (selected instanceof ReplyError && selected.code !== 'EXECABORT')
-        throw new CommandError(`SELECT ${database} was rejected: ${selected.text}`);
+        throw new CliError(`SELECT ${database} was rejected: ${selected.text}`);
       return replies;
     };
     const read = database === 0 && databases.length === 1 ? step : selecting;
@@ -199,10 +199,10 @@ async function selectableDatabases(
       databases.push(database);
     else if (reply.code === 'NOPERM') forbidden = true;
     else if (listed === null) break;
-    else throw new CommandError(`SELECT ${database} was rejected: ${reply.text}`);
+    else throw new CliError(`SELECT ${database} was rejected: ${reply.text}`);
   }
   if (forbidden && databases.length === 0)
-    throw new CommandError('this user may not select any database that has keys; pass another --user');
+    throw new CliError('this user may not select any database that has keys; pass another --user');
   if (forbidden)
     note(`this user may select only the databases ${databases.join(', ')}; any others are left out`);
   return databases;

@@ -4,7 +4,7 @@
  */
 import type { Command } from '../../formats/commands.ts';
 import { type Entry, quoted } from '../../formats/format.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { fieldsOf, infoOf, itemsOf, type Reply, ReplyError, accepted } from '../../resp-client/replies.ts';
 
 const SCAN_COUNT = '1000';
@@ -50,8 +50,8 @@ export function isLock(dump: Reply | undefined): boolean {
   return dump instanceof ReplyError && dump.text === IS_LOCK;
 }
 
-export function unreadable(key: string, { text }: ReplyError): CommandError {
-  return new CommandError(`${quoted(key)} can't be read: ${text}`);
+export function unreadable(key: string, { text }: ReplyError): CliError {
+  return new CliError(`${quoted(key)} can't be read: ${text}`);
 }
 
 /** Returns the server's time in ms since 1970; that of this machine if it does not tell. */

@@ -1,5 +1,5 @@
 /** Reads values whose dump has an encoding of a newer server, with the commands of their type instead. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { Rebuilder } from '../../formats/commands.ts';
 import { type Entry, quoted } from '../../formats/format.ts';
 import { hasUnknownEncoding } from '../../formats/rdb/values.ts';
@@ -39,7 +39,7 @@ async function readAgain(reader: KeyReader): Promise<string | null> {
       if (!(error instanceof KeyChanged)) throw error;
     }
   }
-  throw new CommandError(`${quoted(key)} was replaced during each of ${READS_MAX} reads; export again`);
+  throw new CliError(`${quoted(key)} was replaced during each of ${READS_MAX} reads; export again`);
 }
 
 /** Builds the value in an empty store, and returns its dump. Throws {@link KeyChanged}. */
@@ -64,6 +64,6 @@ async function rebuild(key: string, value: LargeValue): Promise<string> {
   frozen.close();
   if (built === undefined) throw new KeyChanged();
   const dump = dumpOf(built.image.value, 0);
-  if (dump === null) throw new CommandError(`${quoted(key)} is too large to be written as one value`);
+  if (dump === null) throw new CliError(`${quoted(key)} is too large to be written as one value`);
   return dump;
 }

@@ -6,7 +6,7 @@
  * release. Without FLUSHDB, keys are deleted one by one.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Command, requestBytes, restoreCommand } from '../../formats/commands.ts';
 import { quoted } from '../../formats/format.ts';
 import { producerCommands } from '../../formats/stream-commands.ts';
@@ -204,7 +204,7 @@ class Writes {
       if (!isRejection(reply)) continue;
       const what = key === null ? 'a function library' : quoted(key);
       if (reply.code !== 'ERR')
-        throw new CommandError(
+        throw new CliError(
           `Redis rejected ${what} (${reply.text}); remove the cause, then run this command again`,
         );
       if (!this.#leftOut.has(key))

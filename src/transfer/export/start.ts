@@ -4,7 +4,7 @@
  * It does not overwrite a primary if the URL names only its replica. It does not start while a client waits
  * at a paused Redis, because that client's write would run and be lost. An empty Redis needs no `--replace`.
  */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { nameOf } from '../../resp-client/address.ts';
 import type { Attempt } from '../attempt.ts';
 import { requireWritesAccepted, whyNoExport } from '../check/permissions.ts';
@@ -81,7 +81,7 @@ async function whyNotCurrent(
 async function requireReplaceable(attempt: Attempt, reason: string): Promise<void> {
   const { redis, link, mayReplace } = attempt;
   if (!(await isNamed(attempt)))
-    throw new CommandError(
+    throw new CliError(
       `${nameOf(redis.entry.address)} is a replica, and an export would overwrite ${redis.name}; name the primary if that is intended, or detach the replica and pass --replace`,
     );
   const [source, target] = [DataSet.ofCluster(link), DataSet.ofRedis(redis)];
@@ -89,12 +89,12 @@ async function requireReplaceable(attempt: Attempt, reason: string): Promise<voi
   if (contents === null) return;
   const isSameExport = attempt.isResumed && attempt.before?.peer === labelOf(attempt.target);
   if (!isSameExport && (await source.size()) === 0 && (await target.size()) > 0)
-    throw new CommandError(
+    throw new CliError(
       `the cluster is empty, and an export would delete the ${contents} of Redis; did you mean kvorum import?`,
     );
   if (mayReplace) return;
   const remedy = `Redis holds ${contents} that may differ from the cluster's, at ${redis.name}; pass --replace to delete them and copy everything`;
-  throw reason === '' ? new CommandError(remedy) : new Diverged(reason, remedy);
+  throw reason === '' ? new CliError(remedy) : new Diverged(reason, remedy);
 }
 
 /** Whether one of the operator's addresses is a primary of this Redis, or its Sentinel. */
@@ -111,9 +111,9 @@ async function isNamed({ redis, target, isFirst }: Attempt): Promise<boolean> {
 async function requireWritable({ redis, link }: Attempt): Promise<void> {
   const blocked = await applicationsAt(redis, 'blocked');
   if (blocked !== '')
-    throw new CommandError(
+    throw new CliError(
       `clients still wait at Redis, and their writes would run there and be lost: ${blocked}; move them to the cluster first`,
     );
   const problem = await whyNoExport(redis, [...(await DataSet.ofCluster(link).sizes()).keys()]);
-  if (problem !== null) throw new CommandError(`${problem}; nothing was exported`);
+  if (problem !== null) throw new CliError(`${problem}; nothing was exported`);
 }

@@ -6,7 +6,7 @@ import { checkOwnCommand, described } from '../../formats/replay/checks.ts';
 import { isAlreadyRecorded, ProducerReplay } from '../../formats/replay/producers.ts';
 import { bySlot } from '../../formats/replay/slots.ts';
 import { inUsualForm, withOneCondition } from '../../formats/replay/usual-forms.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
 import { keyReferences } from '../../store/key-specs.ts';
 import { dataCommandOf } from '../../store/table.ts';
@@ -151,7 +151,7 @@ export class Batches {
     }
     const { error, isOfCommand } = rejection;
     const what = `${described(last.args ?? [])} at position ${text}, which the cluster rejects (${error.text})`;
-    if (!isOfCommand) throw new CommandError(`the import stopped at ${what}; ${remedyFor(error.code)}`);
+    if (!isOfCommand) throw new CliError(`the import stopped at ${what}; ${remedyFor(error.code)}`);
     if (!isAlreadyRecorded(error.text)) this.#session.reporter.leaveOut(what, subjectsOf(last.args ?? []));
     return this.#commit([{ ...last, args: null }]);
   }

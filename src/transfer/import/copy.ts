@@ -1,5 +1,5 @@
 /** The cluster's copy of Redis. Every step that starts an import or replaces its data is here. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Attempt } from '../attempt.ts';
 import { DIVERGED } from '../../store/shard/transfer-phase.ts';
 import { positionOf, type TransferStatus } from '../cluster/copier.ts';
@@ -116,8 +116,7 @@ export class Copy {
     const contents = mayReplace
       ? null
       : await contentsAtRisk(DataSet.ofCluster(link), DataSet.ofRedis(redis));
-    if (contents !== null)
-      throw new CommandError(`the cluster holds ${contents}; pass --replace to delete them`);
+    if (contents !== null) throw new CliError(`the cluster holds ${contents}; pass --replace to delete them`);
   }
 
   #sizes(): Promise<[theirs: number, ours: number]> {

@@ -1,6 +1,6 @@
 /** One attempt of `kvorum import --follow` or `--scan`. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Attempt } from '../attempt.ts';
 import { checkResumption, preflight } from '../check/preflight.ts';
 import { abilitiesOf } from '../cluster/abilities.ts';
@@ -30,8 +30,7 @@ async function requirePreconditions(attempt: ImportAttempt): Promise<void> {
   reporter.note(`source: ${found.source}`);
   for (const warning of found.warnings) reporter.warn(warning);
   for (const item of found.unexamined) reporter.note(`not examined: ${item}`);
-  if (found.errors.length > 0)
-    throw new CommandError(`${found.errors.join('\nkvorum: ')}; nothing was imported`);
+  if (found.errors.length > 0) throw new CliError(`${found.errors.join('\nkvorum: ')}; nothing was imported`);
 }
 
 /** Otherwise a cutover that is killed would leave Redis without failovers, or even paused. */

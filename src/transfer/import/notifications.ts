@@ -18,7 +18,7 @@ import { BY_VALUE, type Copy, type ImportAttempt } from './copy.ts';
 import { observe, whyUnrelated } from './lineage.ts';
 import { isPreparing } from '../cutover/steps.ts';
 import { hasNotifications, NOTIFICATIONS_OFF } from '../check/permissions.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 
 /** Changed keys that may wait to be copied. */
 const CHANGED_MAX = 1_000_000;
@@ -46,7 +46,7 @@ export async function followNotifications(attempt: ImportAttempt, copy: Copy): P
   const checkSources = async (hasChanges: boolean): Promise<void> => {
     if (performance.now() - settingReadAt > OBSERVE_MS && hasSetting) {
       const isOn = await hasNotifications(redis);
-      if (isOn === false) throw new CommandError(NOTIFICATIONS_OFF);
+      if (isOn === false) throw new CliError(NOTIFICATIONS_OFF);
       [hasSetting, settingReadAt] = [isOn !== null, performance.now()];
     }
     const current = await observe(redis);

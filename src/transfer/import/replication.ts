@@ -9,7 +9,7 @@ import { readRdb } from '../../formats/rdb/reader.ts';
 import { RequestParser } from '../../server/resp/parser.ts';
 import { requestBytes } from '../../formats/commands.ts';
 import { type Address, ConnectionLost, nameOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { BATCH_BYTES_MAX, Batches, type Position } from './batches.ts';
 import { CONFIRMED_CUTOVER, TransferEnded } from '../cluster/copier.ts';
 import type { Primary, Redis } from '../redis/redis.ts';
@@ -86,7 +86,7 @@ interface Link {
 /** Runs until it fails, or the attempt ends. */
 export async function followReplication(attempt: ImportAttempt, copy: Copy): Promise<void> {
   const { redis, copier } = attempt;
-  if (await redis.isResharding()) throw new CommandError(RESHARDED);
+  if (await redis.isResharding()) throw new CliError(RESHARDED);
   const links = await synchronize(attempt, copy);
   const replicas = links.map(({ replica }) => replica);
   // Each primary of a Redis Cluster has libraries of its own, so their commands can't simply be replayed.
@@ -145,7 +145,7 @@ async function connect(attempt: ImportAttempt, at: number, from: StreamPosition 
   signal.throwIfAborted();
   const locate = (): Promise<Address> =>
     redis.withCurrent(async ({ layout, primaries }) => {
-      if (layout !== redis.layout) throw new CommandError(RESHARDED);
+      if (layout !== redis.layout) throw new CliError(RESHARDED);
       return (primaries[at] as Primary).node.address;
     });
   const replica = new Replica({ login: loginOf(redis.target), locate, spoolBytesMax, reporter });
@@ -211,7 +211,7 @@ async function watch(
   replicas: readonly Replica[],
 ): Promise<void> {
   const examine = async (current: Redis): Promise<void> => {
-    if (current.layout !== redis.layout) return copier.fail(new CommandError(RESHARDED));
+    if (current.layout !== redis.layout) return copier.fail(new CliError(RESHARDED));
     for (const [at, { node }] of current.primaries.entries()) {
       const replica = replicas[at] as Replica;
       if (node.name !== nameOf(replica.address ?? node.address))
@@ -250,7 +250,7 @@ async function applySnapshot(
       if (batches.isFull) await batches.flush(false);
     }
   } catch (error) {
-    throw error instanceof FileError ? new CommandError(error.message, { cause: error }) : error;
+    throw error instanceof FileError ? new CliError(error.message, { cause: error }) : error;
   }
   await batches.finish(new Offset(replica, start, 0, start));
 }
@@ -304,7 +304,7 @@ async function applyStream(
       else if (attempt.redis.isCluster && needsFullCopy(name, attempt.redis)) {
         if (name.startsWith('FLUSH')) attempt.copier.behindMs = () => null;
         await batches.finish(COPYING);
-        if (!name.startsWith('FLUSH')) throw new CommandError(RESHARDED);
+        if (!name.startsWith('FLUSH')) throw new CliError(RESHARDED);
         throw new Interrupted('one primary of the Redis Cluster was flushed');
       } else if (isForCluster(name, args)) batches.add(args, database);
       scores.observe(name, args, database);
@@ -314,7 +314,7 @@ async function applyStream(
       if (batches.isFull) await batches.flush(false);
     }
     if (parser.error !== null)
-      throw new CommandError(`the stream of Redis is invalid at offset ${offset}: ${parser.error}`);
+      throw new CliError(`the stream of Redis is invalid at offset ${offset}: ${parser.error}`);
     if (id !== replica.id && !isInTransaction && !isCatchingUp)
       batches.reach(new Offset(replica, offset, database, lastWrite, scores.text));
     id = replica.id;

@@ -7,7 +7,7 @@
  * of Sentinels can't be suspended.
  */
 import { randomUUID } from 'node:crypto';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { CONNECT_MS_MAX, ConnectionLost } from '../../resp-client/address.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
 import { loginOf, RedisNode } from './node.ts';
@@ -51,7 +51,7 @@ export class Fence {
   static async plan(service: Service, allowsGaps = false): Promise<Fence> {
     const { redis } = service;
     const [forbidden] = (await redis.each(whyNoPause)).filter((reason) => reason !== null);
-    if (forbidden !== undefined) throw new CommandError(`${forbidden}; ${USE_FORCE}`);
+    if (forbidden !== undefined) throw new CliError(`${forbidden}; ${USE_FORCE}`);
     const reasons = await Promise.all(service.replicas.map(whyNoPause));
     const unpaused = [...service.missingReplicas, ...reasons.filter((reason) => reason !== null)];
     const [sentinels, unsuspended]: [Sentinel[], string[]] = [[], [...service.missingSentinels]];
@@ -59,14 +59,14 @@ export class Fence {
       if (await sentinel.canSuspend()) sentinels.push(sentinel);
       else unsuspended.push(`${sentinel.node.name} forbids SENTINEL SET`);
     if (!allowsGaps && service.sentinels.length === 0 && unsuspended.length > 0)
-      throw new CommandError(
+      throw new CliError(
         `Redis has Sentinels, and none can be asked (${unsuspended[0]}); check SENTINEL_AUTH, name them in the URL instead of the primary, or ${ALLOW_GAPS}`,
       );
     const quorums = await Promise.all(service.sentinels.map((sentinel) => sentinel.quorum()));
     const canFailOver =
       quorums.length === 0 ? unsuspended.length > 0 : unsuspended.length >= Math.min(...quorums);
     if (!allowsGaps && unpaused.length > 0 && (redis.isCluster || canFailOver))
-      throw new CommandError(
+      throw new CliError(
         `a replica of Redis can't be paused, and a failover could promote it (${[...unpaused, ...unsuspended].join('; ')}); ` +
           `start it or remove it with ${redis.isCluster ? 'CLUSTER FORGET' : 'SENTINEL RESET'}, and run the cutover again; or ${ALLOW_GAPS}`,
       );
@@ -74,7 +74,7 @@ export class Fence {
     const paused = service.servers.filter((node) => !excluded.includes(node));
     const irreversible = (await Promise.all(paused.map(whyNoUnpause))).filter((reason) => reason !== null);
     if (!allowsGaps && irreversible.length > 0)
-      throw new CommandError(
+      throw new CliError(
         `${irreversible[0]}; allow this user +client|unpause, or accept that with --partial-fence`,
       );
     return new Fence(service, sentinels, excluded, [
@@ -107,7 +107,7 @@ export class Fence {
     const known = missingReplicas.length;
     await this.#service.findReplicas();
     if (missingReplicas.length > known)
-      throw new CommandError(`a new replica can't be paused (${missingReplicas[known]})`);
+      throw new CliError(`a new replica can't be paused (${missingReplicas[known]})`);
     await all(this.#sentinels.map((sentinel) => sentinel.suspend()));
     await this.#pause(FINAL_PAUSE_MS);
     this.#pausedAt = null;
@@ -123,7 +123,7 @@ export class Fence {
     await beforeReplicas?.();
     await all(replicas.filter((node) => !this.#excluded.includes(node)).map(pause));
     if (performance.now() - previous > SHORT_PAUSE_MS)
-      throw new CommandError('the cutover was delayed, and the pause of Redis has ended meanwhile');
+      throw new CliError('the cutover was delayed, and the pause of Redis has ended meanwhile');
   }
 }
 

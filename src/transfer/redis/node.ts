@@ -1,5 +1,5 @@
 /** A connection to one Redis server or Sentinel. */
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import type { Command } from '../../formats/commands.ts';
 import { utf8Of } from '../../formats/text.ts';
 import { type Address, CONNECT_MS_MAX, ConnectionLost, nameOf } from '../../resp-client/address.ts';
@@ -34,7 +34,7 @@ export function loginOf({ user, password }: RedisTarget): Command[] {
 
 /** Returns the message of a failed connection or a rejected request, and throws any other error. */
 export function failureOf(error: unknown): string {
-  if (error instanceof ConnectionLost || error instanceof CommandError) return error.message;
+  if (error instanceof ConnectionLost || error instanceof CliError) return error.message;
   throw error;
 }
 
@@ -62,7 +62,7 @@ export class RedisNode {
     const error = replies.find((reply) => reply instanceof ReplyError);
     if (error === undefined || isTransient(error)) return new RedisNode(address, connection);
     connection.close();
-    throw new CommandError(
+    throw new CliError(
       `${nameOf(address)} replied: ${error.text} Put the user and password into its URL, or the password into REDISCLI_AUTH (for a Sentinel, SENTINEL_AUTH)`,
     );
   }
@@ -86,7 +86,7 @@ export class RedisNode {
   async call(...request: string[]): Promise<Reply> {
     const [reply = null] = await this.ask([request]);
     if (!(reply instanceof ReplyError)) return reply;
-    throw new CommandError(`${this.name} rejected ${request.slice(0, 2).join(' ')}: ${reply.text}`);
+    throw new CliError(`${this.name} rejected ${request.slice(0, 2).join(' ')}: ${reply.text}`);
   }
 
   /** Sends one request that the server may forbid. Returns undefined if it does. */

@@ -1,6 +1,6 @@
 /** Finds the primaries of Redis: one server, a primary behind Sentinel, or those of a Redis Cluster. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { utf8Of } from '../../formats/text.ts';
 import { type Address, ConnectionLost, distinct, nameOf } from '../../resp-client/address.ts';
 import { fieldsOf, itemsOf, type Reply } from '../../resp-client/replies.ts';
@@ -93,7 +93,7 @@ export class Redis {
       return node;
     };
     let node = await open(address).catch(async (error: unknown) => {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CliError)) throw error;
       // A Sentinel may have another password than its primary, or none.
       const login = loginOf({ ...target, user: undefined, password: target.sentinelPassword });
       const sentinel = await open(address, login).catch(() => null);
@@ -102,9 +102,7 @@ export class Redis {
     });
     const mode = await node.mode();
     if (mode !== 'sentinel' && (await node.info('raft').catch(() => null))?.has('raft_cluster_id') === true)
-      throw new CommandError(
-        `${nameOf(address)} is a node of kvorum, not Redis; pass the cluster with --url`,
-      );
+      throw new CliError(`${nameOf(address)} is a node of kvorum, not Redis; pass the cluster with --url`);
     const entry: Entry =
       mode === 'sentinel'
         ? { role: 'sentinel', address, master: await masterAt(node, target.master) }
@@ -186,7 +184,7 @@ export async function masterAt(sentinel: RedisNode, name: string | undefined): P
   const names = masters.map((master) => master.get('name') as string);
   const chosen = name === undefined ? (names.length === 1 ? names[0] : undefined) : utf8Of(name);
   if (chosen === undefined || !names.includes(chosen))
-    throw new CommandError(
+    throw new CliError(
       `the Sentinel at ${nameOf(sentinel.address)} monitors ${names.join(', ') || 'nothing'}; choose one with --master`,
     );
   return chosen;

@@ -1,6 +1,6 @@
 /** Removes the fence of `fence.ts`: unpauses the servers, and resumes the Sentinels. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Address, CONNECT_MS_MAX, ConnectionLost } from '../../resp-client/address.ts';
 import type { Note } from '../reporter.ts';
 import { isPaused, whyNoPause } from './fence.ts';
@@ -66,7 +66,7 @@ export async function removeFence(redis: Redis, confirm?: () => Promise<void>): 
   // Sentinels announce themselves only to a primary that is not paused.
   await redis.each((node) => node.tryCall('CLIENT', 'UNPAUSE'));
   if ((await isPaused(redis, CONNECT_MS_MAX)) === true)
-    throw new CommandError(`${redis.name} stays paused; allow this user CLIENT UNPAUSE`);
+    throw new CliError(`${redis.name} stays paused; allow this user CLIENT UNPAUSE`);
   await sleep(RESUBSCRIBE_MS);
   return Service.with(redis, async (service) => {
     await confirm?.();
@@ -87,7 +87,7 @@ export async function removeFenceAt(
   const { warnings, failures } = await openAndRemoveFence(target, confirm);
   for (const warning of warnings) note(`warning: ${warning}`);
   if (failures.length > 0)
-    throw new CommandError(
+    throw new CliError(
       `the writes are back at Redis, but the undo is incomplete, so it may not fail over: ${failures.join('; ')}; remove the cause, and run the undo again`,
     );
 }

@@ -4,12 +4,12 @@
  */
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '../../backup/errors.ts';
+import { messageOf } from '../../files/errors.ts';
 import type { Command } from '../../formats/commands.ts';
 import { encodeCommand } from '../../formats/encode-command.ts';
 import { type Cursor, FileError, Input } from '../../formats/input.ts';
 import { type Address, ConnectionLost, connectTo, nameOf } from '../../resp-client/address.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
 import { isTransient } from './node.ts';
 import type { Reporter } from '../reporter.ts';
@@ -150,7 +150,7 @@ export class Replica {
     if (/^\+(?:CONTINUE|FULLRESYNC)/.test(line)) return line.split(' ');
     if (isTransient(new ReplyError(line.slice(1))))
       throw new ConnectionLost(`${name} replied: ${line}`, false);
-    throw new CommandError(
+    throw new CliError(
       `${name} rejected PSYNC (${line.slice(1)}); allow this user +psync +replconf, or pass --scan`,
     );
   }

@@ -6,7 +6,7 @@
  * cutover. A Sentinel that can't write its configuration file forgets the suspension when it restarts.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Address, CONNECT_MS_MAX } from '../../resp-client/address.ts';
 import { fieldsOf, itemsOf, plainOf, type Reply } from '../../resp-client/replies.ts';
 import { loginOf, RedisNode, type RedisTarget } from './node.ts';
@@ -73,7 +73,7 @@ export class Sentinel {
   ): Promise<Sentinel> {
     const own = loginOf({ ...target, user: undefined, password: target.sentinelPassword });
     const node = await RedisNode.open(address, own).catch((error: unknown) => {
-      if (error instanceof CommandError) return RedisNode.open(address, loginOf(target));
+      if (error instanceof CliError) return RedisNode.open(address, loginOf(target));
       throw error;
     });
     try {

@@ -1,7 +1,7 @@
 /** All servers that may hold the data of Redis after a failover, and the Sentinels that would start one. */
 import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CommandError } from '../../common/command-error.ts';
+import { CliError } from '../../common/cli-error.ts';
 import { type Address, CONNECT_MS_MAX, nameOf } from '../../resp-client/address.ts';
 import { sectionsOf } from './counters.ts';
 import { failureOf, loginOf, RedisNode } from './node.ts';
@@ -88,7 +88,7 @@ export class Service {
     ]);
     const problem = problems.find(Boolean);
     if (problem)
-      throw new CommandError(`Redis is failing over (${problem}); run the cutover again when it has settled`);
+      throw new CliError(`Redis is failing over (${problem}); run the cutover again when it has settled`);
   }
 
   /**
@@ -154,7 +154,7 @@ export class Service {
         const mayBeJoining =
           info.get('role') === 'master' ? areMembers : info.get('master_link_status') === 'down';
         if (!histories.includes(info.get('master_replid')) && !mayBeJoining)
-          throw new CommandError(
+          throw new CliError(
             `${node.name} is the address of a replica, but leads to another server from here`,
           );
         node.keepAlive();

@@ -7,8 +7,8 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { messageOf } from '../../backup/errors.ts';
-import { CommandError } from '../../common/command-error.ts';
+import { messageOf } from '../../files/errors.ts';
+import { CliError } from '../../common/cli-error.ts';
 
 const MEMORY_BYTES_MAX: number = 2 * 1024 * 1024;
 const FILE_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -82,7 +82,7 @@ export class Spool {
       writeFileSync(file.descriptor, chunk);
       file.written += chunk.length;
     } catch (error) {
-      throw new CommandError(
+      throw new CliError(
         `the spool can't be written to ${tmpdir()}: ${messageOf(error)}; free space there, set TMPDIR, or lower --spool, then run this command again`,
       );
     }
