@@ -357,6 +357,7 @@ export class Keyspace {
       if (this.#shared.undo.hasWaived && !isString(value)) this.#shared.undo.reuse(this.readCopyBytes(value));
     }
     if (entry === undefined) {
+      // oxlint-disable-next-line unicorn/no-useless-length-check -- unoptimized code allocates an iterator
       if (this.#views.length > 0) for (const view of this.#views) view.beforeAdd(key, hash);
       entry = this.#table.add(key, hash, value, this.writeNumber, this.usage.first(), this.#createVersion);
       if (this.timed && entry instanceof TimedEntry) entry.createdAt = entry.updatedAt = this.usage.now;

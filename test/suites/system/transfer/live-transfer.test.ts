@@ -82,7 +82,7 @@ describe.each(PROGRAMS)('%s', (program) => {
       const first = await transfer.follow('import');
       await Promise.all([write(), first.stop()]);
       const second = await transfer.follow('import');
-      await Promise.all([write(), cluster.kill(await cluster.leader())]);
+      await Promise.all([write(), cluster.leader().then((leader) => cluster.kill(leader))]);
       await Promise.all([write(), call(redis, 'CLIENT', 'KILL', 'TYPE', 'replica')]);
       await write();
       await sleep(SHORT_TTL_MS);
