@@ -342,7 +342,7 @@ function clusterCommand(): Command {
   const cluster = new Command('cluster').description(
     'Change the members and the leader of a running cluster.',
   );
-  cluster.addCommand(statusCommand());
+  cluster.addCommand(statusCommand().description('Not recommended: it is the same as kvorum status.'));
   const verbs: Command[] = [];
   const verb = (usage: string, description: string): Command => {
     const command = cluster.command(usage).description(description).addOption(jsonOption());

@@ -106,7 +106,7 @@ export const NODE_LIMIT_ERRORS = {
     cause: 'needs_one_shard',
     code: 'ERR',
     start: 'a proxy does not learn of changes in other shards',
-    rest: '; track keys with a cluster client, at nodes without --proxy',
+    rest: '; track keys with a cluster client, at nodes that are not proxies',
   },
   syncAtProxy: {
     cause: 'needs_one_shard',

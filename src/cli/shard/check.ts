@@ -24,7 +24,7 @@ const UNSUPPORTED: Readonly<Record<Unsupported, readonly [problem: string, repai
   swap: ['swaps databases', 'Replace SWAPDB, for example by a key that names the current database.'],
   atProxy: [
     'at a proxy',
-    'Send CLIENT TRACKING to nodes without --proxy, with a cluster client; replace redis-cli --rdb by kvorum export.',
+    'Send CLIENT TRACKING to nodes that are not proxies, with a cluster client; replace redis-cli --rdb by kvorum export.',
   ],
   notifications: [
     'to keyspace notifications',
@@ -34,7 +34,7 @@ const UNSUPPORTED: Readonly<Record<Unsupported, readonly [problem: string, repai
 
 /** The nodes cannot see whether an application relies on this order, so the choice is only explained. */
 const ORDER_AT_PROXIES: readonly string[] = [
-  'Order of requests at nodes with --proxy:',
+  'Order of requests at proxies:',
   "  By default, a connection's requests take effect in order, which costs a commit at each change of shard.",
   '  That slows down pipelines, and clients that share one connection, as ioredis and Lettuce do.',
   '  With --relaxed-order, all shards work concurrently, and only the requests of one slot keep their order.',
@@ -128,7 +128,7 @@ export function linesOf(findings: Findings): string[] {
       crossSlot.map((kind) => [
         ...cellsOf(kind),
         kind.keys.map(keyText).join(' '),
-        kind.worksAtProxy === true ? 'without --proxy' : 'everywhere',
+        kind.worksAtProxy === true ? 'except at proxies' : 'everywhere',
       ]),
     ),
     ...indented(
@@ -168,10 +168,10 @@ export function nextSteps(
     total > 0 &&
       'Give the keys of each such request one hash tag, as in {user:1}:name and {user:1}:cart, or send one request for each key. Counts are reset only by a restart, so watch the LAST column.',
     crossSlot.some(({ worksAtProxy }) => worksAtProxy === true) &&
-      'Requests that are rejected only without --proxy need no change if you send them to a node with that flag.',
+      'Requests that are rejected except at proxies need no change if you send them to a node with --standalone.',
     ...new Set(unsupported.map(({ reason }) => UNSUPPORTED[reason][1])),
     plainClients.length > 0 &&
-      "Clients without the slot map may not follow redirects. Use their library's cluster mode, or start the nodes with --proxy.",
+      "Clients without the slot map may not follow redirects. Use their library's cluster mode, or start the nodes with --cluster-enabled no.",
   ].filter((text) => text !== false);
   if (shards.length > 1) return repairs.length > 0 ? repairs : ['Nothing.'];
   return [

@@ -17,8 +17,8 @@ export function shardCommand(): Command {
   const moving = (text: string, description: string): Command =>
     verb(text, description)
       .option(
-        '--max-pause <ms>',
-        'how long a cutover may hold requests for its slots (default: 200, and up to 4000 for large keys that keep changing)',
+        '--max-pause <duration>',
+        'how long a cutover may hold requests for its slots (default: 200ms, and up to 4s for large keys that keep changing)',
       )
       .option(
         '--rate <size>',

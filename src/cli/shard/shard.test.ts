@@ -39,7 +39,7 @@ test('shard check does not report what a proxy has run, and says which requests 
     { shard: 'main', id: 'n1', report: { ...rest, total: 9, supported: 5, kinds: both } },
   ]);
   expect(findings.total).toBe(4);
-  expect(linesOf(findings).join('\n')).toMatch(/without --proxy\n.*everywhere\n +Not listed: 5 requests/);
+  expect(linesOf(findings).join('\n')).toMatch(/except at proxies\n.*everywhere\n +Not listed: 5 requests/);
 });
 
 test.each([

@@ -13,7 +13,7 @@ import { columns } from '../columns.ts';
 import { CliError } from '../../common/cli-error.ts';
 import { HEALTH } from '../status.ts';
 import { note, print, say } from '../visible.ts';
-import { readFlag, size, wholeNumber } from '../../server/config/values.ts';
+import { milliseconds, readFlag, size } from '../../server/config/values.ts';
 import type { MoveStatus, ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import type { ShardFlags } from './flags.ts';
 import { follow, type QueuedMigration, shardsOf } from './follow.ts';
@@ -226,7 +226,7 @@ function readName(text: string, argument = '<name>'): string {
 function paceOf({ maxPause, rate }: ShardFlags): object {
   return {
     ...(maxPause !== undefined && {
-      maxPauseMs: readFlag('--max-pause', maxPause, wholeNumber(1, PAUSE_MS_MAX)),
+      maxPauseMs: readFlag('--max-pause', maxPause, milliseconds(1, PAUSE_MS_MAX)),
     }),
     ...(rate !== undefined && {
       bytesPerSecond: readFlag('--rate', rate, size(BYTES_PER_SECOND_MIN, BYTES_PER_SECOND_MAX)),

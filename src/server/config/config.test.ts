@@ -180,18 +180,31 @@ describe('validation of single values', () => {
     [{ host: 'a b' }, '--host: "a b" is not an address'],
     [{ dataDir: '' }, '--data-dir: "" is empty'],
     [{ fsync: 'sometimes' }, '--fsync: "sometimes" is not known; use one of always, interval, never'],
-    [{ fsyncIntervalMs: '0' }, '--fsync-interval: "0" is not a whole number from 1 to 60000'],
+    [{ fsyncIntervalMs: '0' }, '--fsync-interval: "0" is not a duration from 1 to 60000 ms'],
+    [{ heartbeatMs: '2s' }, '--heartbeat: "2s" is not a duration from 10 to 1000 ms'],
+    [{ heartbeatMs: '0.5s' }, '--heartbeat: "0.5s" is not a duration from 10 to 1000 ms'],
     [{ snapshotEntries: '0' }, '--snapshot-entries: "0" is not a whole number'],
     [{ snapshotBytes: '12' }, '--snapshot-bytes: "12" is not a usable size; use 1kb to 1024gb'],
     [{ maxRequestBytes: '1gb' }, '--max-request-bytes: "1gb" is not a usable size; use 1kb to 128mb'],
     [{ maxRequestBytes: '1tb' }, '--max-request-bytes: "1tb" is not a usable size'],
-    [{ heartbeatMs: '9' }, '--heartbeat: "9" is not a whole number from 10 to 1000'],
+    [{ heartbeatMs: '9' }, '--heartbeat: "9" is not a duration from 10 to 1000 ms'],
     [{ logLevel: 'loud' }, '--log-level: "loud" is not known; use one of trace, debug'],
     [{ announce: 'example.org' }, '--announce: "example.org" is not host:port'],
     [{ announce: 'example.org:0' }, '--announce: "example.org:0" is not host:port'],
     [{ announce: '::1:6380' }, '--announce: "::1:6380" is not host:port'],
   ])('%o is rejected, and the error gives the fix', (flags, message) => {
     expect(rejection(flags)).toContain(message);
+  });
+
+  test.each<[keyof Config, string, number]>([
+    ['heartbeatMs', '250', 250],
+    ['heartbeatMs', '250ms', 250],
+    ['heartbeatMs', '1S', 1000],
+    ['fsyncIntervalMs', '1m', 60_000],
+    ['compareEveryMs', '1d', 86_400_000],
+    ['compareEveryMs', '0', 0],
+  ])('%s reads %s as %i ms', (name, text, ms) => {
+    expect(SETTINGS[name].read(text)).toBe(ms);
   });
 
   test('the error for an invalid size gives the valid range', () => {

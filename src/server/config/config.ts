@@ -39,6 +39,7 @@ import {
   size,
   readDuration,
   durationOrNever,
+  milliseconds,
 } from './values.ts';
 
 /** The settings of a node, read and checked by `readConfig`. */
@@ -192,6 +193,8 @@ const OTHER_FOR_PEERS = cost<unknown>(
   'changes',
   'the nodes and clients that use its old value are cut off',
 );
+const BARE_NUMBER = 'A number without a unit is milliseconds.';
+
 const NO_FORWARDING = cost(
   'clients',
   'is turned off',
@@ -405,10 +408,10 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
   },
   fsyncIntervalMs: {
     flag: 'fsync-interval',
-    argument: '<ms>',
-    description: 'Milliseconds between two syncs with --fsync interval.',
+    argument: '<duration>',
+    description: `Time between two syncs with --fsync interval, such as 2s. ${BARE_NUMBER}`,
     default: '1000',
-    read: wholeNumber(1, 60_000),
+    read: milliseconds(1, 60_000),
     costs: [
       cost(
         'durability',
@@ -523,12 +526,11 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
   },
   compareEveryMs: {
     flag: 'compare-every',
-    argument: '<ms>',
-    description:
-      'Milliseconds between two comparisons of the data on all nodes; 0: never. A comparison runs in the background with 5 % of a processor. Must be the same on every node. A difference is logged as an error and shown by kvorum status.',
+    argument: '<duration>',
+    description: `Time between two comparisons of the data on all nodes, such as 1h; 0: never. ${BARE_NUMBER} A comparison runs in the background with 5 % of a processor. Must be the same on every node. A difference is logged as an error and shown by kvorum status.`,
     default: '600000',
     otherwise: 'the nodes compare their data less often',
-    read: wholeNumber(0, 86_400_000),
+    read: milliseconds(0, 86_400_000),
     costs: [
       cost(
         'durability',
@@ -540,12 +542,11 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
   },
   heartbeatMs: {
     flag: 'heartbeat',
-    argument: '<ms>',
-    description:
-      'Milliseconds between two heartbeats of the leader, 10 to 1000. A follower starts an election after 10 to 20 missed heartbeats. Must be the same on every node.',
+    argument: '<duration>',
+    description: `Time between two heartbeats of the leader, from 10ms to 1s. ${BARE_NUMBER} A follower starts an election after 10 to 20 missed heartbeats. Must be the same on every node.`,
     default: '100',
     otherwise: 'the node with the shortest heartbeat starts needless elections',
-    read: wholeNumber(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX),
+    read: milliseconds(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX),
     costs: [
       cost('peers', 'is lowered', 'a busy node is taken for a failed one sooner', isLowered),
       cost('clients', 'is raised', 'a failover takes longer', isRaised),
@@ -756,7 +757,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
   ioThreads: {
     flag: 'io-threads',
     argument: '<count>',
-    description: 'Has no effect, and is accepted for compatibility: the main thread writes all replies.',
+    description: 'Not recommended: it has no effect, because the main thread writes all replies.',
     read: wholeNumber(1, 16),
     costs: [],
   },
@@ -827,7 +828,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
     flag: 'standalone',
     argument: null,
     description:
-      'Serve clients of a single Redis server and cluster clients alike. Short for --proxy --unknown-outcome disconnect; either can still be set explicitly.',
+      'Serve clients of a single Redis server and cluster clients alike. The node is a proxy, as with --cluster-enabled no, but keeps the CLUSTER commands. It changes the defaults of --proxy and --unknown-outcome.',
     default: 'false',
     defaultWith: { applies: ({ clusterEnabled }) => !clusterEnabled, value: 'true' },
     read: readSwitch,
@@ -837,7 +838,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
     flag: 'sentinel-port',
     argument: '<port>',
     description:
-      'TCP port at which Redis Sentinel clients look up the leader, usually 26379; 0 takes a free one. The node then forwards requests as with --proxy.',
+      'TCP port at which Redis Sentinel clients look up the leader, usually 26379; 0 takes a free one. The node then forwards requests to the leader, like a proxy.',
     defaultNote: 'none',
     read: wholeNumber(0, PORT_MAX),
     costs: [cost('clients', 'changes or is removed', LOCKED_OUT, wasSet)],
@@ -872,7 +873,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
     flag: 'proxy',
     argument: null,
     description:
-      'Forward requests to the leader instead of redirecting clients; part of --cluster-enabled no.',
+      'Not recommended: use --cluster-enabled no or --standalone, which include it. Forwards requests to the leader instead of redirecting clients.',
     default: 'false',
     defaultWith: { applies: ({ standalone }) => standalone, value: 'true' },
     read: readSwitch,

@@ -224,7 +224,20 @@ function sizeAsSetting(bytes: number): string {
   return bytes % 2 ** 20 === 0 ? `${bytes / 2 ** 20}mb` : `${bytes / 2 ** 10}kb`;
 }
 
-const MS_PER: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Reads a short time like `250ms` or `2s`, into ms. A number without a unit is milliseconds. */
+export function milliseconds(min: number, max: number): (text: string) => number {
+  return (text) => {
+    const [, number = '-1', unit = 'ms'] = /^(\d{1,15})(ms|[smhd])?$/.exec(text.toLowerCase()) ?? [];
+    const ms = Number(number) * (MS_PER[unit] ?? 1);
+    if (ms < min || ms > max)
+      throw new InvalidValue(
+        `is not a duration from ${min} to ${max} ms; use milliseconds, or a whole number with ms, s, m, h or d`,
+      );
+    return ms;
+  };
+}
 
 /** Reads a time like `90s`, `15m`, `1h` or `7d`, into ms. The result may be too long for one timer. */
 export function readDuration(text: string): number {

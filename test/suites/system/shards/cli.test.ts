@@ -51,7 +51,7 @@ test('shard check reports cross-slot requests, clients that do not use the slot 
   await client.send([['CLIENT', 'SETINFO', 'LIB-NAME', 'plain'], mget, mget], 10_000);
   const { code, out } = await kvorum('shard check').finally(() => client.close());
   expect(code).toBe(1);
-  expect(out).toMatch(/^ +2 +mget +default +plain +127\.0\.0\.1 +\S+ +"a" "b" +without --proxy$/im);
+  expect(out).toMatch(/^ +2 +mget +default +plain +127\.0\.0\.1 +\S+ +"a" "b" +except at proxies$/im);
   expect(out).toMatch(/^ +1 +plain +127\.0\.0\.1$/m);
 });
 
