@@ -1,4 +1,5 @@
-# Publishes the archives of a tag as a release. The images are kept only as artifacts of the run.
+# Publishes the archives and the package of a tag as a release. The package goes to npm, and the image to GitHub's
+# registry, only if the repository has enabled that: see "Publishing" in CONTRIBUTING.md.
 name: Release
 
 on:
@@ -39,7 +40,7 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           # The manual's pattern for the archive, kvorum-*.tar.gz, must not match this name.
           file=image-kvorum-$version-${{ matrix.arch }}.tar.gz
-          docker build --tag "kvorum:$version" ..
+          docker build --tag "kvorum:$version" --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" ..
           docker run --rm "kvorum:$version" --version
           docker save "kvorum:$version" | gzip >"$file"
           sha256sum "$file" >"$file.sha256"
@@ -49,9 +50,36 @@ jobs:
           path: release
           if-no-files-found: error
 
-  # A job of its own, so that no code of a dependency runs with the permission to write.
-  publish:
-    needs: build
+  pack:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci
+      - name: Name this repository in the package, because npm compares it with the provenance
+        run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+      - run: npm run check:package
+      - name: Pack
+        run: |
+          mkdir release
+          npm pack --pack-destination release
+          cd release
+          file=kvorum-${GITHUB_REF_NAME#v}.tgz
+          sha256sum "$file" >"$file.sha256"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: kvorum-package
+          path: release
+          if-no-files-found: error
+
+  # The remaining jobs have no checkout, so that no code of a dependency runs with a permission to publish.
+  release:
+    needs: [build, pack]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -59,15 +87,68 @@ jobs:
     steps:
       - uses: actions/download-artifact@v8
         with:
-          pattern: kvorum-linux-*
+          pattern: kvorum-*
           merge-multiple: true
-      - name: Publish the archives and their checksums
+      - name: Publish the archives, the package and their checksums
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          sha256sum --check kvorum-*.tar.gz.sha256
+          sha256sum --check kvorum-*.sha256
           files=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME
-          gh release create "$GITHUB_REF_NAME" kvorum-*.tar.gz kvorum-*.tar.gz.sha256 \
+          gh release create "$GITHUB_REF_NAME" kvorum-*.tar.gz kvorum-*.tgz kvorum-*.sha256 \
             --verify-tag --title "kvorum ${GITHUB_REF_NAME#v}" \
             --notes "See the [changelog]($files/CHANGELOG.md), and how to [install]($files/docs/guides/install.md#on-a-server) or [upgrade]($files/docs/operations/upgrading.md)."
+
+  publish-package:
+    if: vars.PUBLISH_PACKAGE == 'true'
+    needs: release
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      # To sign the provenance, and for trusted publishing.
+      id-token: write
+    steps:
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - uses: actions/download-artifact@v8
+        with:
+          name: kvorum-package
+      - name: Publish the package with its provenance
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          sha256sum --check kvorum-*.tgz.sha256
+          if [ -n "$NPM_TOKEN" ]; then
+            registry=$(npm config get registry)
+            npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          fi
+          npm publish "./kvorum-${GITHUB_REF_NAME#v}.tgz" --provenance --access public
+
+  publish-image:
+    if: vars.PUBLISH_IMAGE == 'true'
+    needs: release
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: kvorum-linux-*
+          merge-multiple: true
+      - name: Publish one image for both architectures
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          sha256sum --check image-*.sha256
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:$version
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          for arch in x64 arm64; do
+            docker load --input "image-kvorum-$version-$arch.tar.gz"
+            docker tag "kvorum:$version" "$image-$arch"
+            docker push "$image-$arch"
+          done
+          docker buildx imagetools create --tag "$image" "$image-x64" "$image-arm64"
