@@ -74,9 +74,9 @@ function expectLinesIn(file: string, source: string): void {
   for (const line of source.split('\n')) expect(program).toContain(line.trim());
 }
 
-test.runIf(hasTool('nc'))('the exchange with nc in the README', async () => {
-  const [command, shown] = transcriptOf(withPorts(sourcesOf('README.md', 'Quick start', 'console')[0]));
-  expect((await newReader().type(command)).out.replaceAll('\r', '')).toBe(shown);
+test('the programs of the README', async () => {
+  for (const source of sourcesOf('README.md', 'Quick start', 'js')) await newReader().runProgram(withPorts(source));
+  expect(await call(node(), 'LPOP', 'jobs')).toBe('ship order 1');
 });
 
 test.each(['events', 'json', 'scripting'])('%s.md', async (name) => {
