@@ -11,7 +11,7 @@
  *    (`health.ts`).
  *
  * It records no progress. Every run derives its steps from the machines, so it also finishes an interrupted
- * one.
+ * one. The machines store only the folder's revision (`init/revision.ts`), which exposes outdated copies.
  */
 import { CliError } from '../../common/cli-error.ts';
 import { readDuration, readFlag, readPath } from '../../server/config/values.ts';

@@ -1,6 +1,6 @@
 /**
  * Decides when to take a snapshot. Writes, fetches and restores snapshots in slices, so that the event loop
- * is never held for long.
+ * is never held for long. A graceful stop ends with a snapshot if that shortens the next start.
  */
 import type { Logger } from 'pino';
 import { loadSnapshot } from '../../files/load-snapshot.ts';

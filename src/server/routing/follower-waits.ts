@@ -14,6 +14,8 @@
  * term at most. Once this node has applied everything that was committed by its end, the remaining clients
  * have certainly not been served, and they stay blocked.
  *
+ * The leader pops only for a follower that has shown that it is alive: see `engine/blocking/held-pushes.ts`.
+ *
  * A timeout or any other ending takes effect when the leader has released the wait. Nothing here writes to
  * disk.
  */

@@ -1,7 +1,8 @@
 /**
  * Keeps long-lived blocks (see `types/block.ts`) in cells, which have no gaps. A cell refers to its block
  * weakly, and a sweep frees the cells whose blocks have been collected. So a cell is never freed while a
- * key, a snapshot or the undo log can reach it.
+ * key, a snapshot or the undo log can reach it. When that happens depends on the garbage collector, so no
+ * result may depend on it.
  */
 import { type Address, Cells, type Page } from '../base/cells.ts';
 import type { Block } from '../types/block.ts';
