@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
+import manifest from '../../../package.json' with { type: 'json' };
 
 const ROOT = join(import.meta.dirname, '../../..');
 const FOLDERS = ['bench', 'deploy', 'docs', 'examples', 'scripts', 'src', 'test'];
@@ -35,13 +36,24 @@ function resolves(path: string, anchor: string | undefined): boolean {
   return anchor === undefined || !path.endsWith('.md') || anchorsOf(path).includes(anchor);
 }
 
-test('every relative link in a Markdown file points to an existing file and heading', () => {
-  const broken = FILES.filter((file) => file.endsWith('.md')).flatMap((page) =>
+/** Returns the relative links of the pages that fail the check, which gets a path in the repository. */
+function brokenLinks(pages: string[], works: (path: string, anchor: string | undefined) => boolean): string[] {
+  return pages.flatMap((page) =>
     [...withoutCodeBlocks(page).matchAll(/\]\(([\w./-]*)(?:#([^)\s]+))?\)/g)]
-      .filter(([, path = '', anchor]) => !resolves(path === '' ? page : join(dirname(page), path), anchor))
+      .filter(([, path = '', anchor]) => !works(path === '' ? page : join(dirname(page), path), anchor))
       .map(([link]) => `${page}: ${link.slice(2, -1)}`),
   );
-  expect(broken).toEqual([]);
+}
+
+const PAGES = FILES.filter((file) => file.endsWith('.md'));
+
+test('every relative link in a Markdown file points to an existing file and heading', () => {
+  expect(brokenLinks(PAGES, resolves)).toEqual([]);
+});
+
+test('the pages of the package link only to files of the package', () => {
+  const isPacked = (path: string): boolean => manifest.files.some((entry) => `${path}/`.startsWith(`${entry}/`));
+  expect(brokenLinks(PAGES.filter(isPacked), isPacked)).toEqual([]);
 });
 
 test('every docs page that a file mentions by path exists', () => {

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-const page = new URL('../../../docs/internals/tour.md', import.meta.url);
+const page = new URL('../../../src/README.md', import.meta.url);
 
-test('each function named in docs/internals/tour.md exists in the file given for it', () => {
-  const links = [...readFileSync(page, 'utf8').matchAll(/\[`([^`]+)`\]\s*\((\.\.\/\.\.\/src\/[^)]+)\)/g)];
+test('each function named in src/README.md exists in the file given for it', () => {
+  const links = [...readFileSync(page, 'utf8').matchAll(/\[`([^`]+)`\]\s*\(([^)]+\.ts)\)/g)];
   expect(links.length).toBeGreaterThan(25);
   const missing = links.filter(([, name = '', path = '']) => {
     const source = readFileSync(new URL(path, page), 'utf8');
