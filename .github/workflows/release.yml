@@ -9,6 +9,10 @@ on:
 permissions:
   contents: read
 
+env:
+  # Such as v1.0.0-rc.1, which must become the latest release neither on GitHub nor on npm.
+  IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
+
 jobs:
   build:
     strategy:
@@ -97,7 +101,7 @@ jobs:
           sha256sum --check kvorum-*.sha256
           files=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME
           gh release create "$GITHUB_REF_NAME" kvorum-*.tar.gz kvorum-*.tgz kvorum-*.sha256 \
-            --verify-tag --title "kvorum ${GITHUB_REF_NAME#v}" \
+            --verify-tag --prerelease="$IS_PRERELEASE" --title "kvorum ${GITHUB_REF_NAME#v}" \
             --notes "See the [changelog]($files/CHANGELOG.md), and how to [install]($files/docs/guides/install.md#on-a-server) or [upgrade]($files/docs/operations/upgrading.md)."
 
   publish-package:
@@ -120,11 +124,17 @@ jobs:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
           sha256sum --check kvorum-*.tgz.sha256
-          if [ -n "$NPM_TOKEN" ]; then
+          if [ "$IS_PRERELEASE" = true ]; then npm config set tag next; fi
+          arguments=("./kvorum-${GITHUB_REF_NAME#v}.tgz" --provenance --access public)
+          if [ -z "$NPM_TOKEN" ]; then
+            npm publish "${arguments[@]}"
+          else
+            # A new package cannot have a trusted publisher yet, and npm lets a token only stage a version.
             registry=$(npm config get registry)
             npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+            npm stage publish "${arguments[@]}"
+            echo '::notice::The package is staged. Approve it on npm to publish it.'
           fi
-          npm publish "./kvorum-${GITHUB_REF_NAME#v}.tgz" --provenance --access public
 
   publish-image:
     if: vars.PUBLISH_IMAGE == 'true'
