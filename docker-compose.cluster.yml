@@ -19,6 +19,8 @@ name: kvorum
 
 x-node: &node
   image: kvorum:local
+  # No registry has this image.
+  pull_policy: never
   restart: unless-stopped
   # Time to transfer leadership and to close the log.
   stop_grace_period: 20s
@@ -44,7 +46,7 @@ x-settings: &settings
 services:
   n1:
     <<: *node
-    # Only here, because concurrent builds of one image conflict. The others must not look for it in a registry.
+    # Only here, because concurrent builds of one image conflict.
     build:
       context: .
       network: ${BUILD_NETWORK:-default}
@@ -59,7 +61,6 @@ services:
     volumes: ['n1:/data']
   n2:
     <<: *node
-    pull_policy: never
     environment:
       <<: *settings
       KVORUM_ID: n2
@@ -68,7 +69,6 @@ services:
     volumes: ['n2:/data']
   n3:
     <<: *node
-    pull_policy: never
     environment:
       <<: *settings
       KVORUM_ID: n3

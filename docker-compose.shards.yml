@@ -49,6 +49,7 @@ services:
   # Joins the shards at the first start. Then it idles, because `up --wait` takes a container's end for a failure.
   setup:
     image: kvorum:local
+    pull_policy: never
     # Only here, because concurrent builds of one image conflict.
     build:
       context: .
