@@ -87,7 +87,12 @@ const config: ViteUserConfig = defineConfig({
     // A timeout only detects a hang; it says nothing about speed.
     expect: { poll: { timeout: 15_000 } },
     // No percentage is required: read the uncovered lines of a change.
-    coverage: { include: ['src/**/*.ts'], exclude: ['**/testing/**'], reporter: ['html'], reportsDirectory: '.cache/coverage' },
+    coverage: {
+      include: ['src/**/*.ts'],
+      exclude: ['**/testing/**'],
+      reporter: ['html'],
+      reportsDirectory: '.cache/coverage',
+    },
     // One project after the other: nodes that starve beside CPU-bound tests elect new leaders.
     projects: PROJECTS.map((project, groupOrder) => ({ test: { ...project, sequence: { groupOrder } } })),
   },

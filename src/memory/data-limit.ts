@@ -35,8 +35,8 @@
  * - A process that reaches its `--memory` with a nearly full heap, despite collecting garbage, counts as full
  *   until it has shrunk.
  *
- * Small values are packed outside the heap because the garbage collector then has nothing to trace. `headroom.ts`
- * explains V8's own limit, and `server/health/capacity-plan.ts` which member's memory counts.
+ * Small values are packed outside the heap because the garbage collector then has nothing to trace.
+ * `headroom.ts` explains V8's own limit, and `server/health/capacity-plan.ts` which member's memory counts.
  *
  * Limits are in bytes as the store counts them (`StateMachine.bytes`), so a caller only compares two numbers.
  */

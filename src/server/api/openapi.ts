@@ -159,7 +159,8 @@ async function siteOf(routes: readonly Described[]): Promise<{ readonly app: Fas
       info: {
         title: 'kvorum',
         version: VERSION,
-        description: 'Any node serves these routes. The manual is docs/guides/http.md. Routes under /raft/ and /v1/console/ are internal.',
+        description:
+          'Any node serves these routes. The manual is docs/guides/http.md. Routes under /raft/ and /v1/console/ are internal.',
       },
       tags: [
         { name: 'keys', description: 'For users' },

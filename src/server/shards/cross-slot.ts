@@ -91,7 +91,8 @@ export function crossSlotError(
   if (isProxied && rejection === null) crossSlot.countSupported();
   else crossSlot.count(command, sender, slots, node.engine.now(), rejection === null);
   if (!isStrict) return null;
-  if (!isProxied) return rejection ?? `${CROSS_SLOT}; ${USE_HASH_TAG}, or send it to a node with --standalone`;
+  if (!isProxied)
+    return rejection ?? `${CROSS_SLOT}; ${USE_HASH_TAG}, or send it to a node with --standalone`;
   return (
     rejection ??
     (node.store.format < FORMAT_OF.crossShardTransactions ? errorText(ERRORS.crossSlotNotFinalized) : null)

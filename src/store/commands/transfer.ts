@@ -244,7 +244,8 @@ export const transferSubcommands: readonly DataCommand[] = commandsOf('kvorum', 
     name: 'kvorum.transfer|start',
     arity: -6,
     usage: 'IMPORT|EXPORT <peer> <identity> <copier> [REPLACE]',
-    summary: 'Internal: starts or resumes a live import or export; with REPLACE, an import deletes all data first.',
+    summary:
+      'Internal: starts or resumes a live import or export; with REPLACE, an import deletes all data first.',
     run: runStart,
   },
   {
@@ -289,7 +290,8 @@ export const transferSubcommands: readonly DataCommand[] = commandsOf('kvorum', 
     arity: 3,
     databases: 'all',
     usage: '<number>',
-    summary: 'Internal: returns the number of the latest change, and the first changes after a number, for an export.',
+    summary:
+      'Internal: returns the number of the latest change, and the first changes after a number, for an export.',
     run: runChanges,
   },
 ]);

@@ -75,7 +75,8 @@ function expectLinesIn(file: string, source: string): void {
 }
 
 test('the programs of the README', async () => {
-  for (const source of sourcesOf('README.md', 'Quick start', 'js')) await newReader().runProgram(withPorts(source));
+  for (const source of sourcesOf('README.md', 'Quick start', 'js'))
+    await newReader().runProgram(withPorts(source));
   expect(await call(node(), 'LPOP', 'jobs')).toBe('ship order 1');
 });
 

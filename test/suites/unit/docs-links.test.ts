@@ -37,7 +37,10 @@ function resolves(path: string, anchor: string | undefined): boolean {
 }
 
 /** Returns the relative links of the pages that fail the check, which gets a path in the repository. */
-function brokenLinks(pages: string[], works: (path: string, anchor: string | undefined) => boolean): string[] {
+function brokenLinks(
+  pages: string[],
+  works: (path: string, anchor: string | undefined) => boolean,
+): string[] {
   return pages.flatMap((page) =>
     [...withoutCodeBlocks(page).matchAll(/\]\(([\w./-]*)(?:#([^)\s]+))?\)/g)]
       .filter(([, path = '', anchor]) => !works(path === '' ? page : join(dirname(page), path), anchor))
@@ -52,7 +55,8 @@ test('every relative link in a Markdown file points to an existing file and head
 });
 
 test('the pages of the package link only to files of the package', () => {
-  const isPacked = (path: string): boolean => manifest.files.some((entry) => `${path}/`.startsWith(`${entry}/`));
+  const isPacked = (path: string): boolean =>
+    manifest.files.some((entry) => `${path}/`.startsWith(`${entry}/`));
   expect(brokenLinks(PAGES.filter(isPacked), isPacked)).toEqual([]);
 });
 
