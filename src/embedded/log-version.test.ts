@@ -95,6 +95,14 @@ test.each<[string, number, (store: Store) => unknown]>([
     (store) => store.execute(['EVAL', "redis.call('SET', 'a', 2, 'EX', redis.call('TIME')[2] + 9)", 0]),
   ],
   [
+    'a script that reads the time, and that EVAL has no room to cache',
+    13,
+    (store) => {
+      for (let at = 0; at < 500; at++) store.execute(['EVAL', `return ${at}`, 0]);
+      return store.execute(['EVAL', "redis.call('SET', 'a', 2, 'EX', redis.call('TIME')[2] + 9)", 0]);
+    },
+  ],
+  [
     'a function and a snapshot',
     6,
     (store) => {

@@ -88,11 +88,12 @@ export function versionAfterStop({ format }: StateMachine, { reason, text }: Req
 export function versionFor(machine: StateMachine, command: DataCommand, args: readonly string[]): number {
   const { format } = machine;
   if (format >= FORMAT_MAX) return format;
-  if (command.name === 'eval' && overfillsCache(machine, args[1] ?? '')) return FORMAT_OF.scriptEviction;
   if (command.runsScripts === true) {
     const source = sourceOf(machine.replicated, command, args[1] ?? '') ?? '';
     if (CODE_OF_VERSION_13.test(source)) return Math.max(format, FORMAT_OF.distinctTimes);
-    return format >= VERSION_OF_ALL_COMMANDS ? format : Math.max(format, versionOfScript(source, args));
+    const evicts = command.name === 'eval' && overfillsCache(machine, args[1] ?? '');
+    const least = evicts ? FORMAT_OF.scriptEviction : format;
+    return least >= VERSION_OF_ALL_COMMANDS ? least : Math.max(least, versionOfScript(source, args));
   }
   const call = { command, args };
   if (tooNew(call, format) === null) return format;
