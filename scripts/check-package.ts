@@ -31,7 +31,7 @@ const TOOLS = join(ROOT, 'node_modules/.bin');
 const QUIETLY = ['--no-audit', '--no-fund', '--prefer-offline'];
 const START_MS_MAX = 30_000;
 const INSTALLED_MB_MAX = 50;
-const NODE_NEWEST = '26.10.0';
+const NODE_NEWEST = '26.15.1';
 
 /** Files that a package may hold. */
 const EXPECTED =

@@ -46,7 +46,7 @@ test('the commands of install.md put the kvorum command into an application', as
   rmSync(join(reader.cwd, 'node_modules/kvorum'));
   writeFileSync(join(reader.cwd, 'package.json'), '{}');
   await reader.runCommands(commands.join('\n').replace('/path/to/kvorum', checkout));
-  expect((await reader.type('node_modules/.bin/kvorum --version')).out).toMatch(/^\d+\.\d+\.\d+\n$/);
+  expect((await reader.type('node_modules/.bin/kvorum --version')).out).toMatch(/^\d+\.\d+\.\d+\S*\n$/);
 });
 
 test.runIf(['openssl', 'curl', 'redis-cli'].every(hasTool))('TLS in without-apply.md', async () => {
