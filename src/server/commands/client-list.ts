@@ -61,7 +61,7 @@ export function namedClientsOf({ connections }: Pick<PortContext, 'connections'>
     const line = connection.name === '' ? null : lineOf(connection);
     if (line === null || line.length > SHARED_LINE_BYTES_MAX) continue;
     if ((bytes += line.length) > SHARED_LINES_BYTES_MAX) break;
-    clients.push({ ...factsOf(connection), line });
+    clients.push(Object.assign(factsOf(connection), { line }));
   }
   return clients;
 }
@@ -76,43 +76,19 @@ function lineOf(connection: ClientConnection): string {
  */
 export function describeSession(connection: ClientConnection): string {
   const now = connection.port.monotonic();
-  const { inputBytes, outputBytes, queuedBytes } = connection;
-  const fields: [string, string | number][] = [
-    ['id', connection.id],
-    ['addr', connection.remoteAddress],
-    ['laddr', connection.localAddress],
-    ['fd', -1],
-    ['name', connection.name],
-    ['age', Math.floor((now - connection.connectedAt) / 1000)],
-    ['idle', Math.floor((now - connection.activeAt) / 1000)],
-    ['flags', flagsOf(connection)],
-    ['db', connection.database],
-    ['sub', connection.subscribed.channels.size],
-    ['psub', connection.subscribed.patterns.size],
-    ['ssub', connection.subscribed.shards.size],
-    ['multi', connection.queuedCommands],
-    ['watch', connection.watchedKeys],
-    ['qbuf', inputBytes],
-    ['qbuf-free', 0],
-    ['argv-mem', 0],
-    ['multi-mem', queuedBytes],
-    ['rbs', 0],
-    ['rbp', 0],
-    ['obl', 0],
-    ['oll', outputBytes === 0 ? 0 : 1],
-    ['omem', outputBytes],
-    ['tot-mem', inputBytes + queuedBytes + outputBytes],
-    ['events', outputBytes === 0 ? 'r' : 'rw'],
-    ['cmd', connection.lastCommand],
-    ['user', connection.userName],
-    ['redir', redirectOf(connection)],
-    ['resp', connection.protocol],
-    ['lib-name', connection.libraryName],
-    ['lib-ver', connection.libraryVersion],
-    ['io-thread', 0],
-    ['tot-net-in', connection.receivedBytes],
-    ['tot-net-out', connection.replyBytes],
-    ['tot-cmds', connection.commandCount],
-  ];
-  return fields.map(([name, value]) => `${name}=${value}`).join(' ');
+  const { inputBytes, outputBytes, queuedBytes, subscribed } = connection;
+  const age = Math.floor((now - connection.connectedAt) / 1000);
+  const idle = Math.floor((now - connection.activeAt) / 1000);
+  return (
+    `id=${connection.id} addr=${connection.remoteAddress} laddr=${connection.localAddress} fd=-1 ` +
+    `name=${connection.name} age=${age} idle=${idle} flags=${flagsOf(connection)} db=${connection.database} ` +
+    `sub=${subscribed.channels.size} psub=${subscribed.patterns.size} ssub=${subscribed.shards.size} ` +
+    `multi=${connection.queuedCommands} watch=${connection.watchedKeys} qbuf=${inputBytes} qbuf-free=0 ` +
+    `argv-mem=0 multi-mem=${queuedBytes} rbs=0 rbp=0 obl=0 oll=${outputBytes === 0 ? 0 : 1} ` +
+    `omem=${outputBytes} tot-mem=${inputBytes + queuedBytes + outputBytes} ` +
+    `events=${outputBytes === 0 ? 'r' : 'rw'} cmd=${connection.lastCommand} user=${connection.userName} ` +
+    `redir=${redirectOf(connection)} resp=${connection.protocol} lib-name=${connection.libraryName} ` +
+    `lib-ver=${connection.libraryVersion} io-thread=0 tot-net-in=${connection.receivedBytes} ` +
+    `tot-net-out=${connection.replyBytes} tot-cmds=${connection.commandCount}`
+  );
 }

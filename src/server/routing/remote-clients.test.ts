@@ -3,9 +3,10 @@ import { asNodeId } from '../../raft/types.ts';
 import { systemClock } from '../clock.ts';
 import type { SendRpc } from './deadlines.ts';
 import {
+  BURST_MS,
+  COST_MS_PER_CLIENT,
   encodeNamedClients,
   LIST_AGE_MS_MAX,
-  PAUSE_MS_PER_CLIENT,
   type RemoteClient,
   RemoteClients,
   RESPONSE_MS_MAX,
@@ -25,11 +26,23 @@ function setUp(count = 1) {
   return { member, ask, remote: new RemoteClients({ clock: systemClock, members, ask }) };
 }
 
-test('requests that arrive during an RPC share the next one, which follows a pause', async () => {
+test('requests in a row do not wait for a pause', async () => {
+  const { remote } = setUp(600);
+  const onRefreshed = vi.fn();
+  for (let count = 1; count <= 50; count++) {
+    void remote.refresh()?.then(onRefreshed);
+    await vi.advanceTimersByTimeAsync(0);
+    expect(onRefreshed).toHaveBeenCalledTimes(count);
+  }
+});
+
+test('under constant polling, requests that arrive during an RPC share the next one, which follows a pause', async () => {
   const { ask, remote } = setUp(2000);
+  for (let ms = 0; ms < BURST_MS; ms += 2000 * COST_MS_PER_CLIENT) await remote.refresh();
+  ask.mockClear();
   const onRefreshed = vi.fn();
   for (let at = 0; at < 300; at++) void remote.refresh()?.then(onRefreshed);
-  await vi.advanceTimersByTimeAsync(2000 * PAUSE_MS_PER_CLIENT - 1);
+  await vi.advanceTimersByTimeAsync(2000 * COST_MS_PER_CLIENT - 1);
   expect([ask.mock.calls.length, onRefreshed.mock.calls.length]).toEqual([1, 1]);
   await vi.advanceTimersByTimeAsync(1);
   expect([ask.mock.calls.length, onRefreshed.mock.calls.length]).toEqual([2, 300]);

@@ -4,7 +4,7 @@
  *
  * Nothing is sent until a client asks. Each request then waits for a list that was made after it arrived, so
  * it sees every name that was acknowledged before. All requests that wait share one RPC to each member, and a
- * pause after each RPC limits what polling can cost that member. Filters are therefore applied here.
+ * token bucket limits what constant polling can cost that member. Filters are therefore applied here.
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Clock } from '../clock.ts';
@@ -17,8 +17,10 @@ export const NAMED_CLIENTS_RPC = 'clients';
 export const RESPONSE_MS_MAX = 500;
 /** A member that is connected but does not respond in time keeps its last list up to this age. */
 export const LIST_AGE_MS_MAX = 5000;
-/** The pause after a response. It is several times as long as a member takes to describe a client. */
-export const PAUSE_MS_PER_CLIENT = 0.05;
+/** What a response takes from the bucket. It is about five times as long as a member takes for a client. */
+export const COST_MS_PER_CLIENT = 0.02;
+/** The size of the bucket, which refills in real time. A dashboard asks for many queues in a row. */
+export const BURST_MS = 1000;
 /** A list is freed if no other has been requested for this long. */
 const UNUSED_MS_MAX = 60_000;
 const EMPTY = new Uint8Array(0);
@@ -95,6 +97,8 @@ class MemberList {
   #next: PromiseWithResolvers<void> | null = null;
   /** Whether an RPC is in flight, or the pause after it lasts. */
   #isBusy = false;
+  /** The next RPC waits until this time, at which the bucket is no longer empty. */
+  #pausedUntil = -Infinity;
   #receivedAt = -Infinity;
   #cancelExpiry = (): void => {};
 
@@ -120,7 +124,10 @@ class MemberList {
         this.#takeNext()?.resolve();
       }
       waiting.resolve();
-      const pauseMs = PAUSE_MS_PER_CLIENT * (clients?.length ?? 0);
+      const now = this.#clock.monotonic();
+      const costMs = COST_MS_PER_CLIENT * (clients?.length ?? 0);
+      this.#pausedUntil = Math.max(this.#pausedUntil, now - BURST_MS) + costMs;
+      const pauseMs = this.#pausedUntil - now;
       if (pauseMs >= 1) await new Promise<void>((resolve) => void this.#clock.after(pauseMs, resolve));
     }
     this.#isBusy = false;
