@@ -23,7 +23,7 @@ import type { Router } from '../routing/router.ts';
 import { AcceptBursts } from '../sockets/accept-bursts.ts';
 import { keepAlive } from '../sockets/keep-alive.ts';
 import { ByUser } from './by-user.ts';
-import { closeInOrder, type HttpWrites, readingProgress } from './closing.ts';
+import { closeInOrder, extendsStop, type HttpWrites, readingProgress } from './closing.ts';
 import type { ConnectionOwner } from './connection-core.ts';
 import { Connection } from './connection.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
@@ -279,11 +279,14 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   async close(deadline: number = systemClock.monotonic() + DRAIN_STALL_MS, http?: HttpWrites): Promise<void> {
     this.#closing = true;
     this.#listener.close();
-    await closeInOrder(this, [...this.connections.values()], { deadline, isStopping: true, http });
-    // The output of MONITOR has no end, so it must not extend the wait.
-    const readers = [...this.connections.values()].filter(({ monitors }) => !monitors);
+    const connections = [...this.connections.values()];
+    const readers = connections.filter(extendsStop);
     const backlog = { isEmpty: () => this.connections.size === 0, progress: () => readingProgress(readers) };
-    await drain(backlog, systemClock, deadline);
+    // Both wait at the same time, so a client that does not read delays the stop only once.
+    const drained = drain(backlog, systemClock, deadline);
+    await closeInOrder(this, connections, { deadline, isStopping: true, http });
+    // The last messages get the minimum time, even if the first wait has ended.
+    await Promise.all([drained, drain(backlog, systemClock, 0)]);
     for (const connection of this.connections.values()) connection.destroy();
     this.#stopSampling();
     this.subscriberCounts.stop();

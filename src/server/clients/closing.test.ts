@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { DRAIN_STALL_MS } from '../sockets/drain.ts';
 import { FakeEngine } from '../testing/engine.ts';
@@ -7,6 +6,7 @@ import { applyEntry } from '../testing/requests.ts';
 import type { RawClient } from '../testing/socket.ts';
 import { until } from '../testing/until.ts';
 import type { ClientPort } from './client-port.ts';
+import type { Connection } from './connection.ts';
 
 const MESSAGE = '3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n';
 
@@ -36,6 +36,15 @@ async function begin(close: () => unknown): Promise<void> {
 function settle(): void {
   engine.holding = false;
   engine.settle();
+}
+
+/** Sends the subscriber more than the network can buffer, while it does not read. */
+async function fillSubscriber(): Promise<Connection> {
+  const [connection] = port.connections.values();
+  subscriber.socket.pause();
+  port.deliver([['c', 'x'.repeat(16_000_000), false]]);
+  await until(() => connection!.outputBytes > 0);
+  return connection!;
 }
 
 test.each(['close', 'closeClients'] as const)(
@@ -104,19 +113,51 @@ test('on a node that keeps running, a slow request keeps its reply and does not 
 });
 
 test('a subscriber that does not read holds up a stop only once, although messages keep arriving', async () => {
-  subscriber.socket.pause();
-  const [connection] = port.connections.values();
-  const publish = (text: string) => port.deliver([['c', text, false]]);
-  publish('x'.repeat(16_000_000));
-  await once(subscriber.socket, 'readable');
+  const connection = await fillSubscriber();
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
   const closed = port.close(Infinity);
-  await until(() => connection!.closing);
-  for (let ms = 0; port.connections.has(connection!.id); ms += 100) {
+  await until(() => connection.closing);
+  for (let ms = 0; port.connections.has(connection.id); ms += 100) {
     expect(ms).toBeLessThan(2 * DRAIN_STALL_MS);
-    publish('m');
+    port.deliver([['c', 'm', false]]);
     await vi.advanceTimersByTimeAsync(100);
   }
   await vi.advanceTimersByTimeAsync(100);
   await closed;
+});
+
+/**
+ * Stops the port on a fake clock, while `client` seems to read all the time. Returns the time of that clock.
+ */
+async function stopWhileReading(client: Connection, deadlineMs: number): Promise<number> {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  vi.spyOn(client, 'progress', 'get').mockImplementation(() => performance.now());
+  const startedAt = performance.now();
+  const onClosed = vi.fn();
+  void port.close(startedAt + deadlineMs).then(onClosed);
+  while (onClosed.mock.calls.length === 0) await vi.advanceTimersByTimeAsync(100);
+  return performance.now() - startedAt;
+}
+
+test('a subscriber that reads slowly does not extend a stop', async () => {
+  const ms = await stopWhileReading(await fillSubscriber(), 3 * DRAIN_STALL_MS);
+  expect(Math.round(ms / DRAIN_STALL_MS)).toBe(1);
+});
+
+test('a subscriber extends a stop if the reply to a write is among its messages', async () => {
+  engine.holding = true;
+  subscriber.request('SET a 1');
+  await engine.whenOpen(1);
+  const connection = await fillSubscriber();
+  settle();
+  expect(await stopWhileReading(connection, 3 * DRAIN_STALL_MS)).toBeGreaterThanOrEqual(3 * DRAIN_STALL_MS);
+});
+
+test('a request and a subscriber that both stall hold up a stop only once', async () => {
+  const connection = await fillSubscriber();
+  const submit = vi.spyOn(engine, 'submit').mockImplementationOnce(() => {});
+  publisher.request('PUBLISH c m');
+  await until(() => submit.mock.calls.length === 1);
+  const ms = await stopWhileReading(connection, 3 * DRAIN_STALL_MS);
+  expect(Math.floor(ms / DRAIN_STALL_MS)).toBe(1);
 });

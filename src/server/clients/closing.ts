@@ -62,6 +62,15 @@ export async function closeInOrder(
   }
 }
 
+/**
+ * Whether a stop waits for as long as the client reads. Messages and the output of MONITOR are not worth
+ * that, because a stopping node rejects all other clients. A subscriber may have replies to writes among
+ * them.
+ */
+export function extendsStop({ listens, monitors, pipeline }: Connection): boolean {
+  return !monitors && (!listens || pipeline.hasWritten);
+}
+
 /** Changes while one of the clients reads, or may be reading from the buffers of the network. */
 export function readingProgress(connections: readonly Connection[]): number {
   return connections.reduce((sum, { progress, readingMs }) => sum + progress - readingMs, 0);
