@@ -80,6 +80,19 @@ test('NOLOOP with prefixes: suppresses a key that the client emptied, but not on
   await reader.expect('+OK', '+OK', invalidate('b1'));
 });
 
+test('the reply to a blocked read follows its invalidation, also after a retry that found nothing', async () => {
+  await track();
+  reader.request('XREAD BLOCK 0 STREAMS s $');
+  await until(() => engine.blocked.size === 1);
+  await writer.exchange(['XGROUP CREATE s group $ MKSTREAM', '+OK']);
+  await reader.expect(invalidate('s'));
+  await writer.exchange(['XADD s 1-1 field value', '$3\r\n1-1']);
+  await reader.expect(invalidate('s'), '%1');
+  await reader.through('value\r\n');
+  await writer.exchange(['DEL s', ':1']);
+  await reader.expect(invalidate('s'));
+});
+
 test('restoring a snapshot invalidates all cached keys', async () => {
   await track();
   apply('SET a 1');

@@ -42,7 +42,7 @@ export const INTENDED: readonly Intended[] = [
   {
     where: 'a blocked `XREAD`',
     arrivesLate: ({ request }, _layout, blocked) =>
-      request.startsWith('XADD ') && blocked.some((other) => other.request.startsWith('XREAD ')),
+      /^(?:XADD|XGROUP) /.test(request) && blocked.some((other) => other.request.startsWith('XREAD ')),
   },
   {
     where: 'a blocked `XREADGROUP`',

@@ -672,7 +672,9 @@ export class Waiter extends ClientWrapper implements Waits {
 
   get reply(): ReplyWriter {
     if (this.#state === 'done') return noReply;
-    return (this.#replyEncoder ??= new ReplyEncoder(this.client.reply, 0));
+    // Read for every retry, because the getter first writes the client's pending pushes.
+    const { reply } = this.client;
+    return (this.#replyEncoder ??= new ReplyEncoder(reply, 0));
   }
 
   starts(): boolean {
