@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { commandTable } from '../src/server/commands/table.ts';
+import { versionNumber } from '../src/store/base/redis-version.ts';
 import type { CommandSpec } from '../src/store/command.ts';
 import { fixedSettings, settings } from '../src/store/replicated/settings.ts';
 import { writeOrCheck } from './generated.ts';
@@ -186,7 +187,7 @@ function consistencyNote(spec: CommandSpec): string {
 }
 
 function rowText({ name, spec }: Row): string {
-  const newer = spec.since > '7.0.15' && /^\d/.test(spec.since);
+  const newer = versionNumber(spec.since) > versionNumber('7.0.15');
   const notes = [
     newer ? `Since ${spec.ofValkey === true ? 'Valkey' : 'Redis'} ${spec.since}.` : '',
     spec.differs ?? '',

@@ -1,4 +1,5 @@
 /** Commands with subcommands, and functions that declare the commands of this folder. */
+import { versionNumber } from '../../store/base/redis-version.ts';
 import type { DataCommand } from '../../store/command.ts';
 import { NO_KEYS } from '../../store/commands/positions.ts';
 import { complete, type Row } from '../../store/commands/rows.ts';
@@ -100,7 +101,7 @@ export function container(
     ...(spec.early === undefined ? {} : { early: spec.early }),
     categories: ['slow', ...helpCategories],
     summary: 'Lists these subcommands.',
-    since: spec.since > '5.0.0' ? spec.since : '5.0.0',
+    since: versionNumber(spec.since) > versionNumber('5.0.0') ? spec.since : '5.0.0',
     complexity: 'O(1)',
     run(_session, _args, reply) {
       reply.array(lines.length);

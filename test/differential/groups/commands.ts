@@ -1,11 +1,13 @@
 /** COMMAND: information about commands, and about the keys among their arguments, which may be malformed. */
+import { versionNumber } from '../../../src/store/base/redis-version.ts';
 import { dataCommands, dataSubcommands } from '../../../src/store/table.ts';
 import type { Value } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
 /** The commands of Redis 7.0 itself, without those whose arity has changed since. */
 const NAMES: readonly string[] = [...dataCommands.values(), ...dataSubcommands.values()]
-  .filter(({ since, name }) => since < '7.1' && !/^(delete|kvorum|config|zrank|zrevrank|bf|json)/.test(name))
+  .filter(({ since }) => versionNumber(since) < versionNumber('7.1.0'))
+  .filter(({ name }) => !/^(delete|kvorum|config|zrank|zrevrank|bf|json)/.test(name))
   .map(({ name }) => name);
 
 const LOCAL = [
