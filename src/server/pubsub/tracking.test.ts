@@ -93,6 +93,17 @@ test('the reply to a blocked read follows its invalidation, also after a retry t
   await reader.expect(invalidate('s'));
 });
 
+test('NOLOOP: a stream stays tracked when its client leaves entries of a group unread', async () => {
+  writer.request('XGROUP CREATE s group 0 MKSTREAM', 'XADD s 1-1 a 1', 'XADD s 2-1 a 2');
+  await writer.through('2-1\r\n');
+  await track(' NOLOOP');
+  reader.request('XLEN s', 'XREADGROUP GROUP group me COUNT 1 STREAMS s >');
+  await reader.through('a\r\n$1\r\n1\r\n');
+  await writer.exchange(['XADD s 3-1 a 3', '$3\r\n3-1']);
+  reader.request('PING');
+  expect(await reader.through('+PONG\r\n')).toBe(`${invalidate('s')}\r\n+PONG\r\n`);
+});
+
 test('restoring a snapshot invalidates all cached keys', async () => {
   await track();
   apply('SET a 1');

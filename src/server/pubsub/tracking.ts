@@ -256,7 +256,8 @@ export class Tracking {
   #suppressedKey: string | null = null;
   #unwatch: (() => void) | null = null;
   readonly #watcher: StoreWatcher = {
-    changed: (key) => this.#changed(key),
+    // Without an entry, the key has not changed: the call is only for blocked clients.
+    changed: (key, entry) => entry === undefined || this.#changed(key),
     called: (_name, args) => this.onScriptCall?.(args),
     cleared: () => this.#clearedAll(),
     swapped: (_database, hasNext) => hasNext === true || this.#clearedAll(),

@@ -10,8 +10,8 @@ interface Intended {
   readonly where: string;
   /** Set if only later releases of Redis differ from kvorum. */
   readonly matchesRedis7?: true;
-  /** Whether a request is left out. `blocked`: the requests that are blocked at that point. */
-  readonly omits?: (send: Send, layout: Layout, blocked: readonly Send[]) => boolean;
+  /** Whether a request is left out. `blocked`: the requests blocked at that point. `sent`: all so far. */
+  readonly omits?: (send: Send, layout: Layout, blocked: readonly Send[], sent: readonly Send[]) => boolean;
   /** Whether all connections await what a request causes before the conversation continues. */
   readonly arrivesLate?: (send: Send, layout: Layout, blocked: readonly Send[]) => boolean;
   /** Returns a request that another connection sends to the same node after a step, to await its effects. */
@@ -49,6 +49,11 @@ export const INTENDED: readonly Intended[] = [
     arrivesLate: ({ request }, _layout, blocked) =>
       /^(?:DEL %stream|XGROUP DESTROY)/.test(request) &&
       blocked.some((other) => other.request.startsWith('XREADGROUP ')),
+  },
+  {
+    where: '`XGROUP DESTROY` of a tracked stream',
+    omits: ({ request }, _layout, _blocked, sent) =>
+      request.startsWith('XGROUP DESTROY ') && sent.some((other) => other.request.includes('TRACKING ON')),
   },
   // No generated conversation needs an allowance for this row.
   { where: 'scripts and `SWAPDB`' },
@@ -105,8 +110,8 @@ export class Allowances {
     this.#layout = layout;
   }
 
-  omits(send: Send, blocked: readonly Send[]): boolean {
-    return this.#rules.some((rule) => rule.omits?.(send, this.#layout, blocked));
+  omits(send: Send, blocked: readonly Send[], sent: readonly Send[]): boolean {
+    return this.#rules.some((rule) => rule.omits?.(send, this.#layout, blocked, sent));
   }
 
   arrivesLate(send: Send, blocked: readonly Send[]): boolean {

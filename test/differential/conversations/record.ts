@@ -84,7 +84,8 @@ class Recorder implements Disposable {
     if (this.#connections.get(name).isClosed) return;
     const blocked = [...this.#pending.values()];
     if (step.kind === 'send') {
-      if (this.#pending.has(name) || this.#allowances.omits(step, blocked)) return;
+      const sent = this.#steps.map((earlier) => earlier.step).filter((earlier) => earlier.kind === 'send');
+      if (this.#pending.has(name) || this.#allowances.omits(step, blocked, sent)) return;
       // A client that is killed loses the output that it has not been sent.
       if (step.request.startsWith('CLIENT KILL'))
         await this.#take({ kind: 'await', connection: name.toLowerCase() }, at);
