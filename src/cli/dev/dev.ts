@@ -193,7 +193,8 @@ function greeting(
   const ofShards = <Item>(item: Item): Item[] => (leaders.length > 1 ? [item] : []);
   const { port, url } = (nodes.find((node) => node !== leader) ?? leader).address;
   const { npm_package_name: project, npm_command: npm } = process.env;
-  const kvorum = project === 'kvorum' ? 'npm run -s kvorum --' : npm === undefined ? 'kvorum' : 'npx kvorum';
+  const kvorum =
+    project === 'kvorum' ? 'npm run -s kvorum --' : npm === undefined ? 'kvorum' : 'npx --no-install kvorum';
   const table = columns([
     ['NODE', ...ofShards('SHARD'), 'CLIENTS', 'HTTP', 'PROCESS'],
     ...nodes.map(({ address, process: { child } }) => [
