@@ -236,6 +236,23 @@ test('a follower without a leader replies from its own state', async () => {
   await client.exchange(['PING', '+PONG'], ['CLIENT GETNAME', '_']);
 });
 
+test.for([
+  { prefix: '', proxy: false, waits: 1 },
+  { prefix: 'p', proxy: false, waits: 1 },
+  { prefix: 's', proxy: false, waits: 0 },
+  { prefix: 's', proxy: true, waits: 1 },
+])(
+  'unsubscribing waits for other shards only if they can send messages: %j',
+  async ({ prefix, proxy, waits }) => {
+    await client.exchange([`${prefix}subscribe c`, push(`${prefix}subscribe`, ':1')]);
+    const wait = vi.fn((done: (lagging: string[]) => void) => done([]));
+    Object.assign(port, { proxy, shards: { isSharded: true, messageBarrier: { wait } } });
+    await client.exchange([`${prefix}unsubscribe`, push(`${prefix}unsubscribe`, ':0')]);
+    Object.assign(port, { shards: null });
+    expect(wait).toHaveBeenCalledTimes(waits);
+  },
+);
+
 describe.each(['UNSUBSCRIBE c', 'RESET'])('%s at a follower whose rounds fail', (request) => {
   beforeEach(async () => {
     await client.exchange(['SUBSCRIBE c', push('subscribe', ':1')]);
