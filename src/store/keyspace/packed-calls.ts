@@ -8,7 +8,7 @@
  * value := varint              a payload times KINDS, plus its kind
  * ```
  *
- * Each distinct string or object is stored once for all lists. The bytes never leave the process.
+ * Each distinct short string or object is stored once for all lists. The bytes never leave the process.
  */
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { meter } from '../base/meter.ts';
@@ -71,20 +71,24 @@ export class PackedCalls {
       if (typeof given === 'number' && Number.isInteger(given) && given >= 0 && given < NUMBER_MAX)
         return writer.varint(KINDS * given + KIND.number);
       const value = given instanceof OldText ? given.text : given;
-      const position = positions.get(value);
+      // V8 hashes a very long string by its length, so a lookup would compare it with all others of that
+      // size.
+      const isLong = typeof value === 'string' && value.length > PACKED_STRING_BYTES_MAX;
+      const position = isLong ? undefined : positions.get(value);
       if (position !== undefined) return writer.varint(KINDS * position + KIND.known);
       if (given instanceof OldText && given.lender !== undefined) {
         writer.varint(KIND.borrowed);
         write(given.lender);
         write(given.key);
-      } else if (typeof value === 'string' && (given !== value || value.length <= PACKED_STRING_BYTES_MAX)) {
+      } else if (typeof value === 'string' && (given instanceof OldText || !isLong)) {
         writer.varint(KINDS * value.length + KIND.text);
         writer.characters(value);
       } else {
         writer.varint(KIND.object);
         this.#objects.push(value);
       }
-      positions.set(value, known++);
+      if (!isLong) positions.set(value, known);
+      known++;
     };
     for (const calls of lists) {
       writer.varint(calls.length);
