@@ -29,7 +29,7 @@ test('a server that accepts connections but never replies causes a timeout with 
   );
   const remedy = 'specify the address of a running node with --url or KVORUM_URL';
   expect(errors).toEqual([
-    `CommandError: no reply from 127.0.0.1:${port} in 5000 ms; ${remedy}`,
-    `CommandError: no reply from 127.0.0.1:${port} in 5000 ms; ${remedy}`,
+    `CliError: no reply from 127.0.0.1:${port} in 5000 ms; ${remedy}`,
+    `CliError: no reply from 127.0.0.1:${port} in 5000 ms; ${remedy}`,
   ]);
 }, 20_000);
