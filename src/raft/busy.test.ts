@@ -118,6 +118,19 @@ test('after a long request, a follower reads the waiting heartbeats before it gi
   expect(trio.node('b').leader).toBe(null);
 });
 
+test.each([
+  ['no lease', Infinity, 100],
+  ['a lease with 20 election timeouts left', 20 * ELECTION_MS, 8],
+  ['a lease with 3 election timeouts left', 3 * ELECTION_MS, 0],
+])('during a read with %s, the leader sends heartbeats only while they help', (_, leaseMs, elections) => {
+  const trio = Trio.ledBy('a');
+  const leader = trio.node('a');
+  let lastMs = 0;
+  for (let ms = HEARTBEAT_MS; ms <= 100 * ELECTION_MS; ms += HEARTBEAT_MS)
+    if (whileBusy(leader, leader.now + ms, true, leaseMs).length > 0) lastMs = ms;
+  expect(lastMs).toBe(elections * ELECTION_MS);
+});
+
 test('a disk write outlasts one request of any length, but not a series of them', () => {
   const trio = Trio.ledBy('a');
   trio.slowDisks.add(asNodeId('a'));

@@ -96,6 +96,8 @@ export class StateMachine extends StoreState {
   receiverCounter: ReceiverCounter | null = null;
   /** Set by the process that hosts the store. Applying an entry never calls it. */
   localClock: LocalClock | null = null;
+  /** Whether a read is running that only this node runs. */
+  runsLocalRead = false;
   /** Whether the running read is no part of the open entry. */
   #isBesideEntry = false;
   /** Number of commands of the entry that were run. */
@@ -813,6 +815,7 @@ export class StateMachine extends StoreState {
     if (this.#runsOnAllNodes) this.reads.seed(this.entry, this.#ordinal++);
     else this.reads.seed(this.lastIndex, this.#readCount++);
     const { rejections } = this.reads;
+    this.runsLocalRead = this.reads.isLocalRead;
     try {
       const writer = this.#readBudget.resume(command, reply);
       if (meter.stepsMax !== Infinity) meter.work(commandSteps(args));
@@ -821,6 +824,8 @@ export class StateMachine extends StoreState {
       this.#readBudget.finish(reply);
     } catch (error) {
       this.#readBudget.fail(error, reply);
+    } finally {
+      this.runsLocalRead = false;
     }
     // Whether an idempotent write is recorded must not depend on commands that only this node runs.
     if (this.reads.rejections !== rejections && !this.#runsOnAllNodes && command !== rejectedCommand)

@@ -951,7 +951,8 @@ export class Driver implements Engine {
   readonly whileBusy = (): void => {
     if (this.#stopped) return;
     const now = this.#options.clock.monotonic();
-    const effects = whileBusy(this.#node, now, meter.stepsMax !== Infinity);
+    const leaseMs = this.store.runsLocalRead ? this.store.leases.nextDue : Infinity;
+    const effects = whileBusy(this.#node, now, meter.stepsMax !== Infinity, leaseMs);
     if (!mayBeEndless(this.#node, now)) this.#options.onBusy?.();
     if (effects.length === 0) return;
     for (const effect of effects) {

@@ -1,8 +1,12 @@
-/** Endless scripts cost no leader and no node, on the installed cluster, which uses TLS. */
+/**
+ * Endless scripts cost no node, and a leader only to save locks, on the installed cluster, which uses TLS.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { type Cluster, type NodeProcess, request } from '../../support/nodes/cluster.ts';
+import { connectBuilt } from '../../soak/locks/machine.ts';
+import { type Cluster, type NodeProcess, request, urlOf } from '../../support/nodes/cluster.ts';
+import { loginOf } from '../../support/nodes/credentials.ts';
 import { Program, run } from '../../support/processes.ts';
 import { connectTo, emptyCluster, stopAfterTest, suiteInstalled } from '../../support/resources.ts';
 import { type Args, call, send } from '../../support/resp-client.ts';
@@ -62,6 +66,18 @@ describe('three nodes with 4 GB', () => {
           expect(await errorOf(leader, [command, script, '0'])).toMatch(STOPPED);
       }),
     );
+
+    test('a slow read at the leader costs no lock', { timeout: 300_000 }, async () => {
+      const kv = await connectBuilt(cluster.nodes.map(urlOf), loginOf(cluster));
+      try {
+        const grants = await Promise.all(['a', 'b', 'c'].map((name) => kv.lock(`locks/${name}`)));
+        expect(await errorOf(await cluster.leader(), ['EVAL_RO', SLOWEST, '0'])).toMatch(STOPPED);
+        expect(grants.map(({ signal }) => signal.aborted)).toEqual([false, false, false]);
+      } finally {
+        await kv.close();
+      }
+      await cluster.converged();
+    });
 
     test('reads at all followers at once cause no election', { timeout: 300_000 }, () =>
       expectNoElection(async (leader) => {
