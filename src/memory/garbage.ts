@@ -91,6 +91,11 @@ export class GarbageLimit {
     return this.#memory - this.#margin * EXHAUSTED_SHARE - this.#resident;
   }
 
+  /** Returns how far the process is below its limit now. */
+  measureFreeBytes(): number {
+    return this.#memory - this.#collector.privateBytes();
+  }
+
   /** Call before `bytes` are allocated, or as they pass through the process. May pause for a collection. */
   allocating(bytes: number): void {
     if ((this.#untilCheck -= bytes) < 0) this.#check(bytes);
@@ -145,6 +150,11 @@ export function limitGarbage(memory: number): void {
 /** See {@link GarbageLimit.spareBytes}. */
 export function spareBytes(): number {
   return processLimit?.spareBytes ?? 0;
+}
+
+/** See {@link GarbageLimit.measureFreeBytes}. */
+export function measureFreeBytes(): number {
+  return processLimit?.measureFreeBytes() ?? Infinity;
 }
 
 /** See {@link GarbageLimit.allocating}. */

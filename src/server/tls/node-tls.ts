@@ -20,6 +20,7 @@ import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { certificateOf, isValidFor, wrongName } from '../../transport/certificate.ts';
+import { measureFreeBytes } from '../../memory/garbage.ts';
 import { Courier } from '../../transport/courier.ts';
 import { dialWith } from '../../transport/dial.ts';
 import { DenialLogger } from '../access/denial-logger.ts';
@@ -107,9 +108,12 @@ export class NodeTls {
   }
 
   newCourier(): Courier {
-    const onError = (err: unknown): void =>
-      this.#logger.warn({ err }, 'the thread for heartbeats failed, so a slow request may cause an election');
-    return new Courier(programFile(COURIER_PROGRAM), () => this.#credentials.options, onError);
+    return new Courier({
+      program: programFile(COURIER_PROGRAM),
+      credentials: () => this.#credentials.options,
+      freeBytes: measureFreeBytes,
+      logger: this.#logger,
+    });
   }
 
   /** Stops polling the files. Later requests still use TLS. */
