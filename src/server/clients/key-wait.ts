@@ -65,13 +65,13 @@ export class KeyWait {
 
   /**
    * Whether the client has its place among the blocked ones. A place in this node's next entry is as good,
-   * unless the command is also a push, which may be held for a probe.
+   * but a later client can overtake a push that is held for a probe, or a command that waits for a slice.
    */
   get isBlocked(): boolean {
     if (this.waiter !== null) return this.waiter.isInTransit !== true;
-    return (
-      this.begun && this.#connection.pipeline.route === 'log' && this.#request?.command.feeds === undefined
-    );
+    const request = this.#request;
+    if (request === null || !this.begun || this.#connection.pipeline.route !== 'log') return false;
+    return request.command.feeds === undefined && !mayBeSlow(request);
   }
 
   /**

@@ -83,6 +83,18 @@ describe('UNBLOCK', () => {
     engine.holding = false;
   });
 
+  test.for(['BLMOVE k to LEFT LEFT 0', 'BZMPOP 0 1 k MIN COUNT 2', 'BLMPOP 0 1 k LEFT'])(
+    'lists a client as blocked in %s only when no later client can overtake it',
+    async (command) => {
+      engine.holding = true;
+      two.request(command);
+      await engine.whenOpen(1);
+      expect(await flags()).toBe('N');
+      engine.settle();
+      expect(await flags()).toBe('b');
+    },
+  );
+
   test('unblocks a client whose blocking command is read later in the same event-loop turn', async () => {
     await one.exchange(['PING', '+PONG']);
     one.request('CLIENT UNBLOCK 2', 'PING');
