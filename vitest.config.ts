@@ -93,8 +93,11 @@ const config: ViteUserConfig = defineConfig({
       reporter: ['html'],
       reportsDirectory: '.cache/coverage',
     },
-    // One project after the other: nodes that starve beside CPU-bound tests elect new leaders.
-    projects: PROJECTS.map((project, groupOrder) => ({ test: { ...project, sequence: { groupOrder } } })),
+    // One project after the other: nodes that starve beside CPU-bound tests elect new leaders. The first two
+    // start no nodes, and share the workers.
+    projects: PROJECTS.map((project, at) => ({
+      test: { ...project, sequence: { groupOrder: Math.max(at, 1) } },
+    })),
   },
 });
 
