@@ -131,6 +131,21 @@ test.each([
   expect(lastMs).toBe(elections * ELECTION_MS);
 });
 
+test('a leader that the others cannot replace keeps sending heartbeats, although a lease is at risk', () => {
+  const trio = Trio.ledBy('a');
+  trio.isolate('c');
+  trio.pass(2 * ELECTION_MS);
+  expect(whileBusy(trio.node('a'), trio.now + STALL_MS, true, ELECTION_MS)).not.toEqual([]);
+});
+
+test('a leader stops its heartbeats for a lease also in a read that directly follows a long request', () => {
+  const trio = Trio.ledBy('a');
+  trio.isolate('c');
+  runRequest(trio, 'a', 2 * ELECTION_MS);
+  expect(trio.node('a').role.name).toBe('leader');
+  expect(whileBusy(trio.node('a'), trio.now + STALL_MS, true, ELECTION_MS)).toEqual([]);
+});
+
 test('a disk write outlasts one request of any length, but not a series of them', () => {
   const trio = Trio.ledBy('a');
   trio.slowDisks.add(asNodeId('a'));

@@ -67,12 +67,22 @@ export function whileBusy(
   node.busyMessagesAt = now + options.heartbeatMs;
   node.effects = [];
   if (role.name === 'leader') {
-    if (now - node.now + FAILOVER_ELECTIONS * options.electionMs > RENEWAL_SHARE * leaseMs) return NO_EFFECTS;
+    const isLeaseAtRisk = now - node.now + FAILOVER_ELECTIONS * options.electionMs > RENEWAL_SHARE * leaseMs;
+    if (isLeaseAtRisk && canBeReplaced(node, role)) return NO_EFFECTS;
     announceCommit(node, role);
     broadcastHeartbeats(node, role);
   } else if (leader !== null)
     send(node, leader, { type: 'heartbeatReply', term, round: BUSY_ROUND, recovering });
   return node.effects;
+}
+
+/** Whether a quorum without the leader was responding before the request. */
+function canBeReplaced(node: Node, role: Leader): boolean {
+  const contact = quorumValue(node.log.configuration, (id) =>
+    id === node.id ? -Infinity : (role.progress.get(id)?.lastContact ?? -Infinity),
+  );
+  // After a pause, their replies may be waiting unread.
+  return contact > -Infinity && node.now - Math.max(contact, node.resumedAt) < node.options.electionMs;
 }
 
 /** Whether the node has been busy for too long with work that no step limit ends. */
