@@ -264,6 +264,25 @@ test('a follower that lags is isolated until it has caught up, and applies entri
   expect([[...seen], driver.freshness]).toEqual([[0, 1, 2, 3, 4], 'current']);
 });
 
+test('a starting follower asks for its read index only when it can reach the leader', async () => {
+  const leader = asNodeId('n2');
+  let isConnected = false;
+  const asked: boolean[] = [];
+  const send = (_to: NodeId, { type }: Message): void => {
+    if (type === 'readIndexRequest') asked.push(isConnected);
+  };
+  const driver = open(undefined, undefined, { ...peers, connected: () => isConnected, send }, [leader]);
+  onTestFinished(() => driver.stop());
+  driver.start();
+  const match = asIndex(2);
+  driver.onMessage(leader, { type: 'heartbeat', term, commit: match, match, matchTerm: term, round: 0 });
+  while (store.appliedIndex < 2) await setImmediate();
+  await setImmediate();
+  await setImmediate();
+  isConnected = true;
+  await expect.poll(() => asked[0]).toBe(true);
+});
+
 test('a node becomes isolated after a long time without a leader', () => {
   const other = asNodeId('n2');
   const driver = open(undefined, undefined, peers, [other]);
@@ -433,9 +452,12 @@ test('a node does not count as caught up while it verifies its slot ownership wi
 
 test('a follower has caught up once it has applied what its leader had committed, and retries ReadIndex until then', async () => {
   const [leader, sent] = [asNodeId('n2'), [] as Message[]];
-  const driver = open(new Map(), undefined, { ...peers, send: (_to, message) => sent.push(message) }, [
-    leader,
-  ]);
+  const driver = open(
+    new Map(),
+    undefined,
+    { ...peers, connected: () => true, send: (_to, message) => sent.push(message) },
+    [leader],
+  );
   driver.start();
   const asked = (): (Message & { type: 'readIndexRequest' })[] =>
     sent.filter((message) => message.type === 'readIndexRequest');

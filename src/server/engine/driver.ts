@@ -418,7 +418,10 @@ export class Driver implements Engine {
    * retries a failed round.
    */
   #startCatchUpRead(): void {
-    if (this.#catchUp !== 'to ask' || this.#node.leader === null) return;
+    const { leader } = this.#node;
+    if (this.#catchUp !== 'to ask' || leader === null) return;
+    // The leader's streams may open later than this node's. A lost request would cost an election timeout.
+    if (leader !== this.id && !this.#peers.connected(leader)) return;
     this.#catchUp = 'asked';
     submitNoop(this, 'read', (ok) => {
       this.#catchUp = !ok || this.#options.awaitsShards?.() === true ? 'to ask' : 'done';
