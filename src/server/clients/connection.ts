@@ -147,6 +147,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   #readingEnd = 0;
   /** The last byte was handed to the socket. */
   #finished = false;
+  #endsFirst = false;
   /** Reading from the socket is paused. */
   #paused = false;
   /** Whether a request was completed since the last turn. */
@@ -515,6 +516,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     else this.quit();
   }
 
+  get lingers(): boolean {
+    return this.#endsFirst && this.#socket.writableFinished;
+  }
+
   get listens(): boolean {
     return this.subscriptionCount > 0;
   }
@@ -824,6 +829,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     if (!this.pipeline.idle || this.backPressure.awaitsCompletion || this.#finished) return;
     if (this.writer.length > 0) return;
     this.#finished = true;
+    this.#endsFirst = !this.inputEnded;
     this.closing = true;
     this.#socket.resume();
     this.#socket.end(() => {

@@ -87,7 +87,12 @@ export function matching(
   skipMe: boolean,
 ): ClientConnection[] {
   const passes = filterOf(asking, args, skipMe);
-  return [...asking.port.connections.values()].filter((each) => passes(factsOf(each)));
+  return clientsOf(asking.port).filter((each) => passes(factsOf(each)));
+}
+
+/** Returns the connections of this node, except those that their clients have seen end. */
+export function clientsOf({ connections }: Pick<PortContext, 'connections'>): ClientConnection[] {
+  return [...connections.values()].filter(({ lingers }) => !lingers);
 }
 
 /** Combines all filters among `args`. `skipMe`: the default of SKIPME. */

@@ -6,7 +6,7 @@ import { parseInteger } from '../../store/base/integer.ts';
 import { rejectWith } from '../../store/errors.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { RemoteClient } from '../routing/remote-clients.ts';
-import { factsOf, filterOf, flagsOf, isFilter, matching } from './client-filters.ts';
+import { clientsOf, factsOf, filterOf, flagsOf, isFilter, matching } from './client-filters.ts';
 import { redirectOf } from './client-tracking.ts';
 import type { ClientConnection, PortContext } from './context.ts';
 
@@ -48,16 +48,16 @@ function linesInOrderOf(
   return ids.map((text) => {
     const id = Number(parseInteger(text) ?? rejectWith('ERR Invalid client ID'));
     const local = connections.get(id);
-    if (local !== undefined) return lineOf(local);
+    if (local !== undefined) return local.lingers ? '' : lineOf(local);
     return (remoteLines ??= new Map(remote.map((each) => [each.id, each.line]))).get(id) ?? '';
   });
 }
 
 /** Returns the clients that this node reports to others, oldest first. */
-export function namedClientsOf({ connections }: Pick<PortContext, 'connections'>): RemoteClient[] {
+export function namedClientsOf(port: Pick<PortContext, 'connections'>): RemoteClient[] {
   const clients: RemoteClient[] = [];
   let bytes = 0;
-  for (const connection of connections.values()) {
+  for (const connection of clientsOf(port)) {
     const line = connection.name === '' ? null : lineOf(connection);
     if (line === null || line.length > SHARED_LINE_BYTES_MAX) continue;
     if ((bytes += line.length) > SHARED_LINES_BYTES_MAX) break;

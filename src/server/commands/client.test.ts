@@ -1,6 +1,7 @@
 /**
  * Tests the CLIENT subcommands that close, pause, unblock and mute connections. Errors match Redis 7.0.15.
  */
+import { once } from 'node:events';
 import { setImmediate as endOfTurn } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { sha1 } from '../../store/scripts/sha1.ts';
@@ -46,6 +47,14 @@ async function flags(): Promise<string> {
   one.request('CLIENT LIST ID 2');
   return / flags=(\w+) /.exec(await one.bulk())?.[1] ?? '';
 }
+
+test('a client that has seen its connection end is neither listed nor killed', async () => {
+  two.socket.allowHalfOpen = true;
+  two.request('QUIT');
+  await once(two.socket, 'end');
+  one.request('CLIENT LIST ID 2', 'CLIENT KILL ID 2', `CLIENT KILL 127.0.0.1:${two.socket.localPort}`);
+  await one.expect('$0\r\n', ':0', '-ERR No such client');
+});
 
 describe('UNBLOCK', () => {
   test('unblocks a client as if it had timed out, or with an error', async () => {

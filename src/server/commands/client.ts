@@ -12,7 +12,7 @@ import { wrongSubcommand } from '../errors.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
 import { trackingSubcommands } from './client-tracking.ts';
 import { container, withDefaults } from './container.ts';
-import { announce, FILTER_USAGE, matching } from './client-filters.ts';
+import { announce, clientsOf, FILTER_USAGE, matching } from './client-filters.ts';
 import { describeSession, listClients, prefetchClients } from './client-list.ts';
 import { needMemory } from './need-memory.ts';
 import { notApplicableClientSubcommands } from './not-applicable.ts';
@@ -310,9 +310,8 @@ function replyAfterWaits(
 // --- CLIENT KILL -------------------------------------------------------------------------------------------
 
 function kill(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
-  const connections = [...connection.port.connections.values()];
   if (args.length === 3) {
-    const victim = connections.find(({ remoteAddress }) => remoteAddress === args[2]);
+    const victim = clientsOf(connection.port).find(({ remoteAddress }) => remoteAddress === args[2]);
     if (victim === undefined) reply.error('ERR No such client');
     else {
       end(victim, connection);

@@ -76,6 +76,8 @@ export interface ClientConnection extends Subscriber {
   tracker: Tracker | null;
   /** Whether no more requests are accepted from the client. */
   readonly closing: boolean;
+  /** Whether the node has ended the connection, and keeps its socket only to discard further input. */
+  readonly lingers: boolean;
   /** Whether the client is blocked, waiting for a key, for replicas, or for the end of a pause. */
   readonly blocked: boolean;
   /** Returns the error if there is no memory for `bytes` of further state, which `what` names. */
