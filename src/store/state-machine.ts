@@ -96,8 +96,6 @@ export class StateMachine extends StoreState {
   receiverCounter: ReceiverCounter | null = null;
   /** Set by the process that hosts the store. Applying an entry never calls it. */
   localClock: LocalClock | null = null;
-  /** Whether a read is running that only this node runs. */
-  runsLocalRead = false;
   /** Whether the running read is no part of the open entry. */
   #isBesideEntry = false;
   /** Number of commands of the entry that were run. */
@@ -815,7 +813,7 @@ export class StateMachine extends StoreState {
     if (this.#runsOnAllNodes) this.reads.seed(this.entry, this.#ordinal++);
     else this.reads.seed(this.lastIndex, this.#readCount++);
     const { rejections } = this.reads;
-    this.runsLocalRead = this.reads.isLocalRead;
+    meter.isLocalRead = this.reads.isLocalRead;
     try {
       const writer = this.#readBudget.resume(command, reply);
       if (meter.stepsMax !== Infinity) meter.work(commandSteps(args));
@@ -825,7 +823,7 @@ export class StateMachine extends StoreState {
     } catch (error) {
       this.#readBudget.fail(error, reply);
     } finally {
-      this.runsLocalRead = false;
+      meter.isLocalRead = false;
     }
     // Whether an idempotent write is recorded must not depend on commands that only this node runs.
     if (this.reads.rejections !== rejections && !this.#runsOnAllNodes && command !== rejectedCommand)

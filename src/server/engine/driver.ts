@@ -132,6 +132,8 @@ export class Driver implements Engine {
   #finalCompactTo: Index | null = null;
   #diskBusy = false;
   #readLeaseSetting = 0;
+  /** The time left of the client lease that ends first. A copy, because `whileBusy` must not use the store. */
+  #earliestLeaseMs = Infinity;
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
   /** Functions that cancel the timers. */
   #timers: (() => void)[] = [];
@@ -941,6 +943,7 @@ export class Driver implements Engine {
       this.#rescue.idle(this.store.appliedIndex);
     }
     if (this.#stopped) return;
+    this.#earliestLeaseMs = this.store.leases.nextDue;
     const ms = this.#options.simulatedApplyMs?.(entry) ?? clock.monotonic() - startedAt;
     this.activity.stalls.addEntry(entry.index, ms);
     this.snapshotter.applied(entry.payload.length, ms);
@@ -954,7 +957,7 @@ export class Driver implements Engine {
   readonly whileBusy = (): void => {
     if (this.#stopped) return;
     const now = this.#options.clock.monotonic();
-    const leaseMs = this.store.runsLocalRead ? this.store.leases.nextDue : Infinity;
+    const leaseMs = meter.isLocalRead ? this.#earliestLeaseMs : Infinity;
     const effects = whileBusy(this.#node, now, meter.stepsMax !== Infinity, leaseMs);
     if (!mayBeEndless(this.#node, now)) this.#options.onBusy?.();
     if (effects.length === 0) return;

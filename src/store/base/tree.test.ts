@@ -1,5 +1,6 @@
 import * as fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { meter, PROGRESS_STEPS } from './meter.ts';
 import { Tree } from './tree.ts';
 
 const numbers = (): Tree<number> => new Tree((a, b) => a - b);
@@ -173,4 +174,20 @@ test.each([
   for (const value of shuffled) tree.put(value);
   for (const each of [tree, fork])
     expect(all.filter((at) => each.get(at) !== at || each.rank(at) !== at || each.at(at) !== at)).toEqual([]);
+});
+
+test('an insertion is correct even if the progress hook searches another tree', () => {
+  const [tree, other] = [new Tree<number>((a, b) => a - b), new Tree<number>()];
+  other.push(0);
+  const { onProgress } = meter;
+  meter.onProgress = () => void other.at(0);
+  onTestFinished(() => void (meter.onProgress = onProgress));
+  const numbers = Array.from({ length: 1000 }, (_, at) => at);
+  for (const number of numbers) {
+    // Makes the insertion's own step call the hook.
+    meter.progress(PROGRESS_STEPS);
+    meter.progress(PROGRESS_STEPS - 1);
+    tree.put(number);
+  }
+  expect(tree.slice()).toEqual(numbers);
 });

@@ -308,11 +308,12 @@ export class Tree<E> {
   }
 
   #insertAtPath(element: E): void {
-    meter.progress(APPEND_STEPS);
     this.#root = this.#own(this.#root);
     const split = this.#insert(this.#root, 0, element);
     if (split !== null) this.#grow(split);
     this.#size++;
+    // Last, so that the host's hook cannot change a path that is in use.
+    meter.progress(APPEND_STEPS);
   }
 
   #replaceAtPath(element: E): void {
