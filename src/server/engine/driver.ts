@@ -132,7 +132,7 @@ export class Driver implements Engine {
   #finalCompactTo: Index | null = null;
   #diskBusy = false;
   #readLeaseSetting = 0;
-  /** The time left of the client lease that ends first. A copy, because `whileBusy` must not use the store. */
+  /** The time left of the client lease that ends first, for `whileBusy`, which must not use the store. */
   #earliestLeaseMs = Infinity;
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
   /** Functions that cancel the timers. */
