@@ -4,7 +4,10 @@ import { decodeFile, FileCheck } from '../../backup/file.ts';
 import { Harness, restored } from '../../store/testing/harness.ts';
 import { Copies, COPIES_MAX, HOLD_MS_MAX, STALL_MS_MAX } from './copies.ts';
 
-function node(round: (harness: Harness) => boolean = () => true): {
+function node(
+  round: (harness: Harness) => boolean = () => true,
+  aliveBytes = 160_000,
+): {
   harness: Harness;
   copies: Copies;
   pass: (ms: number) => void;
@@ -33,7 +36,7 @@ function node(round: (harness: Harness) => boolean = () => true): {
       now: () => 0,
       clockTime: () => 0,
       upToDate,
-      heap: () => ({ bytes: 300_000, aliveBytes: 160_000 }),
+      heap: () => ({ bytes: 300_000, aliveBytes }),
     }),
   };
 }
@@ -76,6 +79,17 @@ test.each([
     pass(HOLD_MS_MAX + 1);
     expect(copies.holdsEntries()).toBe(false);
     expect(String(signal.reason)).toContain('fill the memory');
+  });
+});
+
+test('on a nearly full heap, a backup is aborted as soon as it retains an old value', async () => {
+  const { harness, copies, pass } = node(undefined, 270_000);
+  await copies.backup(async ({ signal }) => {
+    pass(100);
+    expect(signal.aborted).toBe(false);
+    harness.run('SET', '0', 'new');
+    pass(100);
+    expect(String(signal.reason)).toContain('over 85 % of the heap is in use');
   });
 });
 

@@ -220,7 +220,9 @@ export class Copies {
     if (clock.monotonic() - readAt > STALL_MS_MAX)
       return `its reader consumed nothing for ${STALL_MS_MAX / 1000} s`;
     if (clock.monotonic() - startedAt > COPY_MS_MAX) return `it took more than ${COPY_MS_MAX / 1000} s`;
-    if (allowanceUsed === Infinity || clock.monotonic() - (holdsSince ?? Infinity) > HOLD_MS_MAX)
+    if (allowanceUsed === Infinity)
+      return `over ${ALIVE_SHARE_MAX * 100} % of the heap is in use; give the node more --memory`;
+    if (clock.monotonic() - (holdsSince ?? Infinity) > HOLD_MS_MAX)
       return 'the old values of changed keys fill the memory; read faster, or give the node more --memory';
     return null;
   }
