@@ -49,7 +49,9 @@ test.for([
   };
   new Api(app, options, longResponses, memory, connections).attach(engine, engine.store, 'cluster');
   const url = await app.listen({ host: '127.0.0.1', port: 0 });
-  const send = (method: string, path: string): Promise<Response> => fetch(`${url}/v1/${path}`, { method });
+  // One connection per request. A pool can exceed the limit, and then reuse the idle one that is being closed.
+  const send = (method: string, path: string): Promise<Response> =>
+    fetch(`${url}/v1/${path}`, { method, headers: { connection: 'close' } });
   const grant = async (): Promise<number> =>
     ((await (await send('POST', 'leases?ttl=60')).json()) as { id: number }).id;
 
@@ -64,7 +66,7 @@ test.for([
   const { size } = lockWaits;
   expect([statuses, engine.store.databases.at(0).locks.waiting]).toEqual([[503], size]);
 
-  // Each of these needs a connection of its own, because none has its response yet.
+  // These are all open at once, because none has its response yet.
   engine.holding = true;
   const renewals = Array.from({ length: 4 }, () =>
     send('PUT', `leases/${holder}`).then(({ status }) => status),
