@@ -49,7 +49,7 @@ test.for([
   };
   new Api(app, options, longResponses, memory, connections).attach(engine, engine.store, 'cluster');
   const url = await app.listen({ host: '127.0.0.1', port: 0 });
-  // One connection per request. A pool can exceed the limit, and then reuse the idle one that is being closed.
+  // One connection per request: a pool can exceed the limit, and reuse the idle one that is being closed.
   const send = (method: string, path: string): Promise<Response> =>
     fetch(`${url}/v1/${path}`, { method, headers: { connection: 'close' } });
   const grant = async (): Promise<number> =>
