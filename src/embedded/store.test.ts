@@ -1157,6 +1157,8 @@ describe('on disk', () => {
       await using store = await open({ directory, maxEntries: 5, eviction: 'lru', cleanupInterval: 1 });
       for (let at = 0; at < 20; at++) await store.set(`k${at}`, '1', at % 2 === 0 ? { ttl: 1 } : {});
       await expect.poll(() => store.stats().expired).toBeGreaterThan(0);
+      // The last key with a TTL would otherwise expire between the two digests.
+      await expect.poll(() => store.has('k18')).toBe(false);
       await store.flush();
       digest = digestOf(store);
     }
