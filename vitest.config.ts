@@ -45,6 +45,8 @@ const PROJECTS: readonly Project[] = [
     exclude: [SLOW, ...ISOLATED],
     ...IN_PROCESS,
     isolate: false,
+    // These tests mock no modules, so Node loads them itself. Vite's module runner takes 1.18 times as long.
+    experimental: { viteModuleRunner: false, nodeLoader: false },
   },
   { name: 'unit', include: ISOLATED, exclude: [SLOW], ...IN_PROCESS },
   { name: 'sim', include: ['test/sim/**/*.test.ts'], exclude: [SLOW], ...IN_PROCESS, isolate: false },
