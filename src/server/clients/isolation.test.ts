@@ -3,7 +3,7 @@ import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 
 test('an isolated node disconnects subscribers, blocked clients and tracking clients, and no others', async () => {
-  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
   onTestFinished(() => void vi.useRealTimers());
   const engine = new FakeEngine();
   const port = await openPort(engine);
@@ -29,7 +29,9 @@ test('an isolated node disconnects subscribers, blocked clients and tracking cli
 test.each(['open', 'closing'])(
   'an isolated node ends the %s connection of a pop without an outcome',
   async (state) => {
-    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'setTimeout', 'clearTimeout'] });
+    vi.useFakeTimers({
+      toFake: ['setInterval', 'clearInterval', 'setTimeout', 'clearTimeout', 'performance'],
+    });
     onTestFinished(() => void vi.useRealTimers());
     const engine = new FakeEngine();
     const submit = vi.spyOn(engine, 'submit').mockImplementation(() => {});

@@ -1,12 +1,13 @@
 import { createHash } from 'node:crypto';
 import fastify, { type FastifyInstance } from 'fastify';
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ClientMemory } from '../client-memory.ts';
 import { Router } from '../routing/router.ts';
 import type { CommandTarget } from './admission.ts';
 import { addErrorHandlers } from './errors.ts';
 import { addJsonParser } from './json-body.ts';
 import { addCommandEndpoint } from './command-endpoint.ts';
+import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { NOT_LEADER, replied } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { JsonReply } from '../json/json-reply.ts';
@@ -165,6 +166,12 @@ describe('a command', () => {
 test('a node that has not caught up since its start rejects all requests', async () => {
   await post(['SET', 'a', '1']);
   engine.caughtUp = false;
+  vi.useFakeTimers({ toFake: ['performance'] });
+  const fastForward = setInterval(() => vi.advanceTimersByTime(LEADER_WAIT_MS), 10);
+  onTestFinished(() => {
+    clearInterval(fastForward);
+    vi.useRealTimers();
+  });
   for (const response of await Promise.all([post(['GET', 'a']), post(['PING'])]))
     expect(response).toMatchObject({ status: 503, body: { error: { code: 'CLUSTERDOWN' } } });
   engine.catchUp();
