@@ -23,12 +23,14 @@ import { isSignal } from './signals.ts';
 
 const TIMEOUT_MS_DEFAULT = 10_000;
 
-/** Options of `connect()`. A directory ignores `user`, `password` and `tls`. */
+/** Options of `connect()`. A directory ignores `user`, `password`, `clientName` and `tls`. */
 export interface ConnectOptions {
   /** The ACL user. Default: `default`. */
   user?: string | undefined;
   /** The password of the user. Default: none. */
   password?: string | undefined;
+  /** Names the client in `kvorum history` and the audit trail, as `CLIENT SETNAME` does. Default: none. */
+  clientName?: string | undefined;
   /** For `https:` URLs, as for `tls.connect`. Default: Node's authorities, no client certificate. */
   tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'servername'> | undefined;
   /** The number of the database. A directory has only database 0. Default: 0. */
@@ -46,6 +48,10 @@ const isText = (value: unknown): boolean => typeof value === 'string';
 const CHECKS: Readonly<Record<string, readonly [(value: unknown) => boolean, expected: string]>> = {
   user: [isText, 'text'],
   password: [isText, 'text'],
+  clientName: [
+    (value) => typeof value === 'string' && /^[!-~]{1,128}$/.test(value),
+    '1 to 128 printable ASCII characters without spaces',
+  ],
   tls: [isRecord, '{ ca, cert, key, servername }'],
   database: [(value) => Number.isInteger(value) && Number(value) >= 0, 'a non-negative integer'],
   timeout: [(value) => typeof value === 'number' && value > 0, 'milliseconds, more than 0'],
@@ -63,7 +69,7 @@ export async function connect(
   options: ConnectOptions = {},
 ): Promise<Connection> {
   checkOptions(options);
-  const { user, password, tls, database = 0, timeout = TIMEOUT_MS_DEFAULT, signal } = options;
+  const { user, password, clientName, tls, database = 0, timeout = TIMEOUT_MS_DEFAULT, signal } = options;
   signal?.throwIfAborted();
   const isPath = typeof target === 'string' && (isExplicitPath(target) || !target.includes('://'));
   // Only the store needs a recent release of Node 22.
@@ -80,9 +86,10 @@ export async function connect(
     if (tls !== undefined && urls.some((url) => url.startsWith('http:')))
       throw invalidOption('tls', 'set for http:// URLs', 'https:// URLs');
     const login = { ...(user !== undefined && { user }), ...(password !== undefined && { password }) };
-    backend = await openCluster({ urls, ...login, ...(tls && { tls }), database, timeout }, signal).catch(
-      (error: unknown) => Promise.reject(typed(error)),
-    );
+    backend = await openCluster(
+      { urls, ...login, clientName, ...(tls && { tls }), database, timeout },
+      signal,
+    ).catch((error: unknown) => Promise.reject(typed(error)));
   }
   return new Connection(new Session(backend, timeout));
 }

@@ -43,7 +43,8 @@ export function describeRequest(
 ): Description & { readonly position: number } {
   const { command, key, user } = descriptionOf(request);
   const once = 'once' in request ? request.once : null;
-  const owner = user ?? (once?.kind === 'session' ? once.user : null) ?? null;
+  const author = 'author' in request ? request.author : undefined;
+  const owner = author?.user ?? user ?? (once?.kind === 'session' ? once.user : null) ?? null;
   return { position, command, key: key && printable(key), user: owner && printable(owner) };
 }
 

@@ -18,6 +18,8 @@ export interface ClusterOptions {
   /** The ACL user. Default: the user named `default`. */
   readonly user?: string;
   readonly password?: string;
+  /** Printable ASCII without spaces. */
+  readonly clientName?: string | undefined;
   /** `ca`, `cert` and `key`, as for `tls.connect`. */
   readonly tls?: TlsOptions;
 }
@@ -64,7 +66,12 @@ export class Endpoint {
     const url = new URL(address);
     this.host = url.host;
     this.#basePath = url.pathname.replace(/\/$/, '');
-    this.#commonHeaders = linesOf({ host: url.host, connection: 'keep-alive', ...credentialsOf(options) });
+    this.#commonHeaders = linesOf({
+      host: url.host,
+      connection: 'keep-alive',
+      ...credentialsOf(options),
+      ...(options.clientName !== undefined && { 'kvorum-client-name': options.clientName }),
+    });
     this.#pool = new SocketPool(url, options.tls);
   }
 

@@ -12,7 +12,7 @@ import { joined, type Ranges } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { callOfPrepare } from '../../store/commands/two-phase-commit.ts';
 import type { Vote } from '../../store/transactions/messages.ts';
-import type { Client } from '../engine/request.ts';
+import { authorOf, type Client } from '../engine/request.ts';
 import { sizeOf } from '../engine/estimates.ts';
 import { errorCodeOf } from '../errors.ts';
 import { BUFFERED_REPLY_BYTES_MAX } from '../routing/leader.ts';
@@ -209,6 +209,7 @@ export class Attempt {
       timeoutMs: timeoutMs + Math.floor(bytes / BYTES_PER_TIMEOUT_MS),
       replaces,
       once: participant === this.#coordinator ? once : null,
+      author: authorOf(client.identity),
     });
     this.#hold(bytes);
     const request = part.request(client, participant.watches, prepare);

@@ -1,4 +1,5 @@
 /** Shared by the store's tests: replies as values, and a store that runs commands. */
+import type { Author } from '../author.ts';
 import { BatchEncoder } from '../encoding/batch.ts';
 import type { Allowance } from '../budget.ts';
 import type { Call } from '../command.ts';
@@ -58,6 +59,8 @@ export class Harness {
   allowance: Allowance | null = null;
   /** The numbers of subscribers that the next entries carry. */
   receivers: ChannelReceivers | null = null;
+  /** The author of the next requests. */
+  author: Author | null = null;
   readonly #batch = new BatchEncoder();
 
   /** `format`: the format of the log entries. */
@@ -120,6 +123,7 @@ export class Harness {
   #addUpkeep(): void {
     if (this.allowance !== null) this.#batch.addAllowance(this.allowance);
     if (this.receivers !== null) this.#batch.addReceivers(this.receivers);
+    this.#batch.setAuthor(this.author?.user, this.author?.client ?? '');
   }
 
   #entry(apply: () => void): void {

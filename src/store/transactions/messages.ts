@@ -18,6 +18,7 @@
  * all timestamps that it has received, so cutting every log at one timestamp gives a consistent state. It has
  * no effect on expiry.
  */
+import type { Author } from '../author.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import type { Ranges } from '../slots/ranges.ts';
 
@@ -42,6 +43,8 @@ export interface Prepare {
   readonly replaces: number;
   /** Set only for the coordinator. */
   readonly once: Once | null;
+  /** Kept until the commit, which is a node's request, and may follow a backup that has the prepare. */
+  readonly author?: Author | undefined;
 }
 
 export type Vote =
