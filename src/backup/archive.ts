@@ -14,6 +14,7 @@
  * `writer.json` ever changes, and no data depends on it. `load.ts` turns files into a state, and `restore.ts`
  * turns a state into a data directory.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
   Catalogue,
   type ArchiveFile,
@@ -34,6 +35,9 @@ const NOTE = 'writer.json';
 const NOTE_BYTES_MAX = 128 * 1024;
 /** An unfinished file that has not changed for this long counts as abandoned by its writer. */
 const ABANDONED_MS = 3_600_000;
+/** How many rounds after a point in time a running node is expected to have archived it. */
+const ARCHIVE_ROUNDS_MAX = 3;
+const POLL_MS = 200;
 export const CLUSTER_ID: RegExp = /^[0-9a-f]{32}$/;
 
 /** The content of `writer.json`. Times are Unix times in ms, and 0 means never. */
@@ -201,6 +205,17 @@ export class Archive {
       ...(isCount(othersTime) && { othersTime }),
       ...(part && { shard: part }),
     };
+  }
+
+  /** Waits while a running node is about to archive a point in time. Calls `onWait` once if it has to. */
+  async awaitTime(time: number, onWait: () => void): Promise<void> {
+    for (let polls = 0; ; polls++) {
+      const status = await this.readWriterStatus();
+      if (status === null || status.time >= time) return;
+      if (Date.now() > Math.min(time, status.writtenAt) + ARCHIVE_ROUNDS_MAX * status.everyMs) return;
+      if (polls === 0) onWait();
+      await sleep(POLL_MS);
+    }
   }
 
   writeWriterStatus(note: WriterStatus): Promise<void> {

@@ -3,26 +3,21 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { decodeSnapshotFile } from '../files/snapshot-file.ts';
-import { FitCheck } from '../memory/fit-check.ts';
-import { FormatError } from '../store/base/bytes.ts';
-import { skipIn, timeOfBatch } from '../store/encoding/batch.ts';
-import { UnknownWriteError } from '../store/apply-batch.ts';
+import { timeOfBatch } from '../store/encoding/batch.ts';
 import type { RequestFilter } from '../store/skipping.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { timestampOf } from '../store/shard/timestamp.ts';
-import { CorruptError } from '../wal/errors.ts';
 import { HEAD_MAGIC } from '../wal/snapshot-file.ts';
 import { Archive } from './archive.ts';
 import { clusterAt, newestCopies } from './archive-choice.ts';
-import { type ArchiveFile, nameOf, nameOfSkip, type Skip, timeText } from './catalogue.ts';
+import { ArchivedState } from './archived-state.ts';
+import { type Skip, timeText } from './catalogue.ts';
 import { BackupError } from './errors.ts';
-import { decodeFile, type Header, type ByteStream, FileCheck } from './file.ts';
 import { isUrl, openTarget } from './location.ts';
-import { readEntries } from './log-file.ts';
+import { loadBackup, withContext } from './load-backup.ts';
 import { SHARDS_FILE } from './shard-part.ts';
 import type { Environment, BackupTarget } from './target.ts';
 import type { TimestampLimit } from './timestamp-limit.ts';
-import { loadSnapshot } from '../files/load-snapshot.ts';
 
 export const CHOOSE_SHARDS =
   'pass --shard <name> to restore them one by one, or --merge to restore all of them into a single shard';
@@ -68,16 +63,6 @@ export function rejectUntil(source: string, until: number | null): void {
     );
 }
 
-/** Converts the store's errors about invalid data into errors that name their source. */
-function withContext(source: string, loading: Promise<Loaded>): Promise<Loaded> {
-  return loading.catch((error: unknown) => {
-    if (error instanceof CorruptError) throw new BackupError(`${source}: ${error.what}; use another copy`);
-    if (error instanceof FormatError || error instanceof UnknownWriteError)
-      throw new BackupError(`${source}: ${error.message}`, { cause: error });
-    throw error;
-  });
-}
-
 /** Opens a target, runs `use`, and closes the target. */
 export async function withTarget<T>(
   location: string,
@@ -111,16 +96,6 @@ async function isSnapshot(path: string): Promise<boolean> {
   // A pipe can be read only once.
   if (!(await stat(path)).isFile()) return false;
   return (await buffer(createReadStream(path, { end: HEAD_MAGIC.length - 1 }))).toString() === HEAD_MAGIC;
-}
-
-async function loadBackup(name: string, file: ByteStream): Promise<Loaded & Header> {
-  const store = new StateMachine();
-  const decoder = store.beginRestore();
-  const fit = new FitCheck(0);
-  const check = new FileCheck(name, 'backup');
-  await loadSnapshot(decoder, decodeFile(check, file), () => checkMemory(fit, name, decoder));
-  const header = check.finish();
-  return { ...header, store, completeUntil: header.clock ?? header.time };
 }
 
 /** Runs `use` with all archives in some `--backup-to` locations. */
@@ -221,22 +196,12 @@ async function loadChain(
       `${archive.path}: ${problem}; --until can be from ${catalogue.restorableRanges()}${hint}`,
     );
   }
-  const backup = await loadBackup(archive.pathOf(chain.backup), await archive.read(chain.backup));
-  const { store, clusterId } = backup;
-  const checkHeader = (listed: ArchiveFile, found: Header): void => {
-    if (found.clusterId === clusterId && nameOf(found) === nameOf({ ...listed, hasOldName: false })) return;
-    throw new BackupError(
-      `${archive.pathOf(listed)}: contains ${nameOf(found)} of the cluster ${found.clusterId}, which does not match its location; move it out of the archive`,
-    );
-  };
-  checkHeader(chain.backup, backup);
-  if (limit?.isExceededBy(store) === true) return loadChain(archive, until, limit, backup.time - 1);
-  const fit = new FitCheck(store.bytes);
+  const state = await ArchivedState.load(archive, chain.backup);
+  const { store, clusterId } = state;
+  if (limit?.isExceededBy(store) === true) return loadChain(archive, until, limit, chain.backup.time - 1);
   for (const log of chain.logs) {
-    const { header, batches } = await readEntries(archive.pathOf(log), await archive.read(log));
-    checkHeader(log, header);
-    replay(store, log.first, batches, until ?? Infinity, catalogue.skips, limit);
-    checkMemory(fit, archive.path, store);
+    replay(state, await state.read(log), until ?? Infinity, catalogue.skips, limit);
+    state.checkMemory();
     // A file's timestamp can be later than the log times in the next file.
     const isPast = catalogue.readings.length === 0 && log.time > (until ?? Infinity);
     if (store.appliedIndex < log.last || (limit?.isReached ?? isPast)) break;
@@ -248,58 +213,22 @@ async function loadChain(
   return { store, clusterId, time, completeUntil, hint, path: archive.path };
 }
 
-/**
- * Applies the entries that the store has not applied yet, and stops at the first one that is later than
- * `until`.
- */
+/** Applies the entries, and stops at the first one that is later than `until`. */
 function replay(
-  store: StateMachine,
-  first: number,
+  state: ArchivedState,
   batches: readonly (Buffer | null)[],
   until: number,
   skips: readonly Skip[],
   limit: TimestampLimit | null,
 ): void {
-  for (const batch of batches.slice(store.appliedIndex + 1 - first)) {
-    if (batch === null) passEntry(store);
-    else if (timeOfBatch(batch) <= until) applyWithSkips(store, batch, skips, limit);
+  const { store } = state;
+  const filter: RequestFilter = (position) =>
+    limit?.endsAt(store, store.appliedIndex + 1, position) === true ? 'stop' : true;
+  for (const batch of batches) {
+    if (batch === null || timeOfBatch(batch) <= until)
+      state.apply(batch, skips, limit === null ? undefined : filter);
     else if (limit === null) return;
     else limit.isReached = true;
     if (limit?.isReached === true) return;
   }
-}
-
-function applyWithSkips(
-  store: StateMachine,
-  batch: Buffer,
-  skips: readonly Skip[],
-  limit: TimestampLimit | null,
-): void {
-  const index = store.appliedIndex + 1;
-  const target = skipIn(batch);
-  if (target !== null && !skips.some((skip) => skip.index === index))
-    throw new BackupError(
-      `the log skips a request of entry ${target.entry}, but the file ${nameOfSkip({ ...target, index })} is missing from the archive; create it as an empty file`,
-    );
-  const skipped = skips.filter(({ entry }) => entry === index).map(({ position }) => position);
-  const filter: RequestFilter = (position) =>
-    limit?.endsAt(store, index, position) === true ? 'stop' : !skipped.includes(position);
-  store.applyBatch(index, batch, skipped.length === 0 && limit === null ? undefined : filter);
-}
-
-/** Applies an entry without writes. */
-export function passEntry(store: StateMachine): void {
-  store.beginEntry(store.appliedIndex + 1, store.time);
-  store.endEntry();
-}
-
-export function checkMemory(
-  fit: FitCheck,
-  name: string,
-  { bytes, packedBytes }: Pick<StateMachine, 'bytes' | 'packedBytes'>,
-): void {
-  if (fit.neededHeap(1, bytes, packedBytes) === null) return;
-  throw new BackupError(
-    `${name}: this process ran out of memory after ${bytes} bytes of data; pass as much --memory as the nodes had`,
-  );
 }

@@ -13,7 +13,8 @@ import { highestEpoch } from '../store/slots/slot-map.ts';
 import { invariant } from '../store/base/invariant.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import type { Cut } from './cut.ts';
-import { checkMemory, type Loaded } from './load.ts';
+import type { Loaded } from './load.ts';
+import { checkMemory } from './load-backup.ts';
 import { applyChange, sweepAll } from './shard-changes.ts';
 
 export async function merge(cut: Cut): Promise<Loaded> {

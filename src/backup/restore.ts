@@ -19,7 +19,7 @@ import { nodeStorage } from '../wal/node-storage.ts';
 import { Wal } from '../wal/wal.ts';
 import { writeNumberAfterLoss } from '../store/keyspace/lost-writes.ts';
 import { BackupError } from './errors.ts';
-import { passEntry } from './load.ts';
+import { passEntry } from './archived-state.ts';
 import { setRestorePoint } from './restore-point.ts';
 
 const GROUP = asGroupId('main');

@@ -1,5 +1,4 @@
 /** `kvorum import` of a backup: loads it as a restore does, and writes the chosen keys to the target. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Archive } from '../../backup/archive.ts';
 import { timeText } from '../../backup/catalogue.ts';
 import { Cut } from '../../backup/cut.ts';
@@ -24,10 +23,6 @@ import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import type { Source } from '../backup/source.ts';
 import { toCliError } from '../system-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
-
-/** How long after a point in time a running node is expected to have archived it. */
-const ARCHIVE_CYCLES_MAX = 3;
-const POLL_MS = 500;
 
 export interface BackupImportOptions extends Selection, JsonFlag {
   readonly keepExisting: boolean;
@@ -107,13 +102,7 @@ async function awaitArchive({ locations: [location], until }: Source): Promise<v
   if (until === null || until > Date.now() || (await isFile(location))) return;
   await withTarget(location, process.env, async (target) => {
     for (const archive of await Archive.allIn(target))
-      for (let polls = 0; ; polls++) {
-        const status = await archive.readWriterStatus();
-        if (status === null || status.time >= until) break;
-        if (Date.now() > Math.min(until, status.writtenAt) + ARCHIVE_CYCLES_MAX * status.everyMs) break;
-        if (polls === 0) note(`waiting for ${archive.path} to reach ${timeText(until)}`);
-        await sleep(POLL_MS);
-      }
+      await archive.awaitTime(until, () => note(`waiting for ${archive.path} to reach ${timeText(until)}`));
   });
 }
 
