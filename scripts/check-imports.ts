@@ -75,8 +75,13 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     typesOf: [],
     modules: ['server/resp/parser.ts'],
   },
+  history: {
+    imports: ['store', 'formats', 'files', 'backup', 'common', 'resp-client', 'transfer'],
+    typesOf: ['raft'],
+  },
   cli: {
     imports: [
+      'history',
       'server',
       'backup',
       'embedded',
@@ -99,6 +104,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'transport/node-request.ts',
       'store/base/double.ts',
       'transport/rpc.ts',
+      'store/author.ts',
       'store/entry-format.ts',
       'store/slots/ranges.ts',
       'store/slots/slot.ts',
@@ -131,7 +137,7 @@ const SERVER_ORDER: readonly string[] = [
 
 /** The same for `src/store`. Each file at its root has a place of its own. */
 const STORE_ORDER: readonly string[] = [
-  'base limit-errors.ts errors.ts entry-format.ts reply.ts tree-reply.ts recording.ts key-specs.ts script-budget.ts',
+  'base author.ts limit-errors.ts errors.ts entry-format.ts reply.ts tree-reply.ts recording.ts key-specs.ts script-budget.ts',
   'slots json types rdb keyspace replicated transactions shard',
   'replicated-state.ts context.ts command.ts tickets.ts',
   'arity.ts scope.ts estimate.ts budget.ts lease-effects.ts slot-locks.ts waiting-calls.ts',

@@ -21,6 +21,7 @@ import { memoryOption } from './backup/source.ts';
 import { CliError, NoResponse } from '../common/cli-error.ts';
 import { withDefaultFlags } from './builtin-cache.ts';
 import { addExamples, addSettings, firstSentenceOf } from './help.ts';
+import { historyCommand, undoCommand } from './history/commands.ts';
 import { applyCommand } from './apply/command.ts';
 import { initCommand } from './init/command.ts';
 import { flagsOf, jsonOption, type PrepareProcess, prepareWith } from './options.ts';
@@ -97,6 +98,8 @@ export function program(prepare: PrepareProcess = async () => null): Command {
     'Back up and recover:': [
       backupCommand(prepare),
       restoreCommand(prepare),
+      historyCommand(prepare),
+      undoCommand(prepare),
       checkCommand(),
       recoverCommand(),
     ],
@@ -412,7 +415,7 @@ function clusterCommand(): Command {
       await retry(await clusterTargetOf(options), options);
     },
   );
-  verbs.forEach(withTargetOptions);
+  for (const command of verbs) withTargetOptions(command);
   return cluster;
 }
 
@@ -441,10 +444,7 @@ function importCommand(prepare: PrepareProcess): Command {
       '--to-db <number>',
       'put the keys into this database of the target (default with --db: 0, but for a backup the same)',
     )
-    .option(
-      '--until <time>',
-      'backup: point in time, such as that of the audit line of a flush (default: the latest)',
-    )
+    .option('--until <time>', 'backup: point in time, for example 2026-03-01T14:30:00Z (default: the latest)')
     .option('--prefix <text>', 'backup: import only the keys that start with this text')
     .option(
       '--replace',

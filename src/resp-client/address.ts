@@ -16,6 +16,8 @@ export interface Credentials {
   readonly password: string | null;
   /** Where the password came from, for the error of a failed login. */
   readonly source?: string;
+  /** The name of the connections, as for CLIENT SETNAME. */
+  readonly clientName?: string;
   /** What to use instead if the server is not a kvorum node. */
   readonly forRedis?: Credentials | undefined;
 }

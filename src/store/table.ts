@@ -53,6 +53,7 @@ import { boundedIncrementCommands } from './commands/bounded-increment.ts';
 import { stringCommands } from './commands/strings.ts';
 import { userCommands } from './commands/users.ts';
 import { transferSubcommands } from './commands/transfer.ts';
+import { undoCommands } from './commands/undo.ts';
 import { versionCommands } from './commands/versions.ts';
 import type { CommandFinder } from './scripts/calls.ts';
 import { comparisonCommands } from './commands/comparisons.ts';
@@ -87,6 +88,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...commonSubsequenceCommands,
     ...keyCommands,
     ...versionCommands,
+    ...undoCommands,
     ...databaseCommands,
     ...expiryCommands,
     ...listCommands,

@@ -1,8 +1,7 @@
 /** Which changes need the operator's consent, and how it is given. */
-import { createInterface } from 'node:readline/promises';
+import { askOnTerminal } from '../ask.ts';
 import { CliError } from '../../common/cli-error.ts';
 import type { Harm } from '../../server/config/change-costs.ts';
-import { visible } from '../visible.ts';
 import type { ApplyFlags } from './flags.ts';
 
 export type Topic =
@@ -130,20 +129,5 @@ export class Consent {
 
   #hasFlag(topic: Topic): boolean {
     return outcomeOf(topic, this.#flags, false) === 'proceed';
-  }
-}
-
-/** Returns `null` without a terminal. */
-async function askOnTerminal(question: string): Promise<boolean | null> {
-  if (!process.stdin.isTTY) return null;
-  if (process.stdin.readableEnded) return false;
-  // The terminal keeps its own handling of Ctrl-C.
-  const lines = createInterface({ input: process.stdin, terminal: false });
-  process.stderr.write(`${visible(question)} [y/N] `);
-  try {
-    for await (const answer of lines) return /^y(?:es)?$/i.test(answer.trim());
-    return false;
-  } finally {
-    lines.close();
   }
 }

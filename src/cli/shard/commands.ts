@@ -89,6 +89,6 @@ export function shardCommand(): Command {
       const given = flags.url === undefined ? { name: '<node-url>', texts: nodeUrls } : undefined;
       await (await import('./verbs.ts')).recover(await clusterTargetOf(flags, { given }), nodeUrls, flags);
     });
-  shard.commands.forEach(withTargetOptions);
+  for (const command of shard.commands) withTargetOptions(command);
   return shard;
 }

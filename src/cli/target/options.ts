@@ -17,14 +17,17 @@ export interface TargetFlags {
   readonly tlsKey?: string;
 }
 
-/** Call after the command's own options have been added, so that its help lists those first. */
-export function withTargetOptions(command: Command): Command {
+/**
+ * Call after the command's own options have been added, so that its help lists those first. `userFlag`: for a
+ * command whose own options include `--user`.
+ */
+export function withTargetOptions(command: Command, userFlag = '--user'): Command {
   const options = [
     new Option(
       '--url <url,…>',
       `either port of one or more nodes: host:port, http(s)://… or redis(s)://… (${URL_VARIABLE}, default: the node of ${DEFAULT_CONFIG}, or at ${DEFAULT_HOST})`,
     ).argParser((text, before: readonly string[] | undefined) => [...(before ?? []), ...splitUrls(text)]),
-    new Option('--user <name>', 'user to log in as (default: default)'),
+    new Option(`${userFlag} <name>`, 'user to log in as (default: default)'),
     settingOption(SETTINGS.password, 'password of that user').conflicts('passwordFile'),
     new Option('--password-file <file>', `file with that password (${variableOf(SETTINGS.password)}_FILE)`),
     settingOption(SETTINGS.clusterSecret, 'secret of the nodes, to manage a cluster'),

@@ -37,6 +37,7 @@ const STATUS: Readonly<Record<string, number>> = {
   NOPERM: 403,
   NOLEASE: 404,
   NOTHELD: 412,
+  CHANGED: 412,
 };
 
 /** Thrown by a route to reject its request. */

@@ -66,3 +66,10 @@ export function outcomeOf(reply: Reply): Outcome | ReplyError {
   if (reply instanceof ReplyError) return reply.code === 'BUSYKEY' ? 'kept' : reply;
   return reply === null ? 'unknown' : reply === 0 ? 'kept' : 'imported';
 }
+
+export function* withFields<Fields>(
+  commands: Iterable<Command>,
+  fields: Fields,
+): Generator<Fields & { args: Command }> {
+  for (const args of commands) yield { ...fields, args };
+}

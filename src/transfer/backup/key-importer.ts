@@ -1,7 +1,6 @@
 /** Writes the keys of a loaded backup to a target, and counts what becomes of them. */
 import { CliError } from '../../common/cli-error.ts';
 import { inBatchesOf } from '../../files/batches.ts';
-import type { Command } from '../../formats/commands.ts';
 import type { ReadCommand } from '../../formats/format.ts';
 import { described } from '../../formats/replay/checks.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
@@ -12,7 +11,7 @@ import { keySlot } from '../../store/slots/slot.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { typeOf } from '../../store/types/value.ts';
 import type { Steps } from '../cluster/steps.ts';
-import { keyCommandsOf, type Outcome, outcomeOf } from './key-commands.ts';
+import { keyCommandsOf, type Outcome, outcomeOf, withFields } from './key-commands.ts';
 
 export interface Selection {
   /** `null` for all. */
@@ -64,10 +63,6 @@ export function* overwritingCommands(
     const args = staging === null ? final : ['DEL', each.key];
     yield { args, database: selection.toDatabase ?? each.database, offset: 0 };
   }
-}
-
-function* withFields(commands: Iterable<Command>, fields: Omit<KeyCommand, 'args'>): Generator<KeyCommand> {
-  for (const args of commands) yield { ...fields, args };
 }
 
 export class KeyImporter {

@@ -62,7 +62,7 @@ export class EvictionCheck {
     this.#checkedAt = performance.now();
     if (evicted === 0) return;
     throw new CliError(
-      `the target has evicted ${counted(evicted, 'key')} during the import; raise its maxmemory or --memory, or pass --allow-eviction`,
+      `the target has evicted ${counted(evicted, 'key')} meanwhile; raise its maxmemory or --memory, or pass --allow-eviction`,
     );
   }
 

@@ -42,6 +42,9 @@ export async function handshake(
       throw new CliError(`${node.name} replied: ${slots.text} Pass --password.`);
     const ranges = rangesIn(slots, address.host);
     const id = ranges.some(({ nodes }) => nodes.length > 1) ? await ask(node, 'CLUSTER', 'MYID') : null;
+    // Unlike CLIENT SETNAME, HELLO needs no permission.
+    if (credentials.clientName !== undefined)
+      await ask(node, 'HELLO', '2', 'SETNAME', credentials.clientName);
     return { node, id: typeof id === 'string' ? id : null, ranges };
   } catch (error) {
     node.close();

@@ -32,6 +32,12 @@ const ALREADY_APPLIED_CODES: ReadonlySet<string> = new Set(['APPLIED', 'SEQOLD']
 /** A shard has missed the opening of the session, or the only shard waits for a number that no write has. */
 const STUCK_CODES: ReadonlySet<string> = new Set(['NOSESSION', 'SEQGAP']);
 
+export interface Transaction {
+  /** Null unless the cluster requires all keys of a request to be in one slot. */
+  readonly slot: number | null;
+  readonly commands: readonly Command[];
+}
+
 interface Group {
   /** Null for a whole batch. */
   readonly slot: number | null;
@@ -85,6 +91,19 @@ export class SessionWriter implements ImportTarget {
     const group = { ...newGroup(null), commands: [...commands] };
     await this.#complete([group]);
     return group.replies?.length === 0 ? null : group.replies;
+  }
+
+  /**
+   * Runs transactions that share no keys, each with its own SELECT if it needs one. Resolves to the first
+   * error of each, or null.
+   */
+  async runTransactions(transactions: readonly Transaction[]): Promise<(ReplyError | null)[]> {
+    const groups = transactions.map(({ slot, commands }) => ({ ...newGroup(slot), commands: [...commands] }));
+    for (let at = 0; at < groups.length; at += WINDOW) await this.#complete(groups.slice(at, at + WINDOW));
+    return groups.map(({ replies }) => {
+      const errors = replies?.filter((reply) => reply instanceof ReplyError) ?? [];
+      return errors.find(({ code }) => code !== 'EXECABORT') ?? errors[0] ?? null;
+    });
   }
 
   async #runBySlot(commands: readonly Command[]): Promise<readonly Reply[]> {

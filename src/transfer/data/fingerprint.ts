@@ -11,7 +11,7 @@ import { clampFieldExpiry, piecesOf, type ProducerLimits, type ValuePiece } from
 import { decode } from '../../formats/rdb/values.ts';
 import { dumpOf } from '../../store/rdb/dump.ts';
 import { isSketch, mergeInto, newRegisters } from '../../store/types/hyperloglog.ts';
-import { typeOf } from '../../store/types/value.ts';
+import { typeOf, type Value } from '../../store/types/value.ts';
 import { KeyChanged, PAGE_BYTES } from './key-reader.ts';
 import type { StoredKey } from './stored-keys.ts';
 
@@ -40,9 +40,7 @@ export async function fingerprintOf(stored: StoredKey, horizon: number): Promise
     const decoded = decode(key, Buffer.from(content, 'latin1'));
     if (decoded.kind === 'value') {
       type = typeOf(decoded.value);
-      const pieces = piecesOf(decoded.value);
-      if (pieces === null) digest.addBytes(dumpOf(decoded.value, 0) ?? content);
-      else for (const piece of pieces) digest.add(piece);
+      digest.addValue(decoded.value, content);
     } else if (decoded.kind !== 'empty') digest.addBytes(content);
   } else {
     type = content.type;
@@ -59,6 +57,13 @@ export async function fingerprintOf(stored: StoredKey, horizon: number): Promise
   const isExpiring = expiresAt <= horizon;
   const nextExpiry = Math.min(digest.nextExpiry, isExpiring ? Infinity : expiresAt);
   return { type, hash: digest.end(), expiresAt, toleranceMs, isExpiring, nextExpiry, limits };
+}
+
+/** Returns the `hash` that a fingerprint of the value has. */
+export function contentHashOf(value: Value, horizon: number): string {
+  const digest = new Digest(horizon);
+  digest.addValue(value, randomUUID());
+  return digest.end();
 }
 
 /** Returns how two fingerprints differ; null if they are equal. `names`: those of their servers. */
@@ -91,6 +96,13 @@ class Digest {
 
   constructor(horizon: number) {
     this.#horizon = horizon;
+  }
+
+  /** `otherwise`: stands for a value that has neither pieces nor a dump. */
+  addValue(value: Value, otherwise: string): void {
+    const pieces = piecesOf(value);
+    if (pieces === null) this.addBytes(dumpOf(value, 0) ?? otherwise);
+    else for (const piece of pieces) this.add(piece);
   }
 
   add(piece: ValuePiece): void {

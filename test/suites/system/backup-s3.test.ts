@@ -72,6 +72,17 @@ describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
     await expect(load('s3://other', null, process.env)).rejects.toThrow('NoSuchBucket');
   });
 
+  test('an undo reads the archive from a bucket', async () => {
+    await (await s3()).start();
+    const target = 's3://bucket/shop';
+    const node = await archived(await started(1, ['--backup-to', target, '--backup-log-every', '1s']));
+    const client = ioredisOf(node);
+    await client.set('key', 'old');
+    await client.flushall();
+    await kvorum('undo', target, '--url', `127.0.0.1:${node.port}`, '--command', 'FLUSHALL', '--yes');
+    expect(await client.get('key')).toBe('old');
+  });
+
   test('a node keeps serving during an S3 outage, raises an alarm, and leaves no gap in the archive even if it restarts', async () => {
     const { start } = await s3();
     const server = await start();

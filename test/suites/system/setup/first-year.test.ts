@@ -233,15 +233,20 @@ describe.runIf(canOperate())('an operator who follows the manual', STEP, () => {
     await expect.poll(end, PATIENTLY).toBeGreaterThan(now);
   }
 
-  test('restores a flushed database', async () => {
+  test('undoes a flush', async () => {
     await operator.typeOnSite('kvorum cluster transfer n1');
     await awaitArchive('10.0.0.1');
     for (const command of ['MSET a old b old', 'FLUSHDB', 'SET b new'])
       await operator.redis(`-n 3 ${command}`);
-    const [search, load] = commandsUnder('backup', 'Bring back deleted keys');
-    const [time] = /(?<="time":)\d+/.exec(await operator.at('10.0.0.1').run(search!))!;
-    await operator.at('10.0.0.1').run(load!.replace(/\d{13}/, time));
+    const machine = operator.at('10.0.0.1');
+    expect(await machine.run('sudo kvorum history --db 3 --summary')).toMatch(/FLUSHDB +3 +\(none\) +2 /);
+    const undone = await machine.run('sudo kvorum undo --command FLUSHDB --db 3 --yes || echo "status $?"');
+    expect(undone).toMatch(/1 key undone, 1 left out\s+status 2/);
     expect(await operator.redis('-n 3 MGET a b')).toBe('old\nnew');
+    const [load] = commandsUnder('backup', 'Copy keys from a backup');
+    expect(await machine.run(load!.replace(/\d{4}-\S+/, new Date().toISOString()))).toContain(
+      '2 existing keys kept',
+    );
   });
 
   test('recovers from the loss of all disks with the newest backups', async () => {

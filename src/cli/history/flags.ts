@@ -1,0 +1,31 @@
+/** The options of `kvorum history` and `kvorum undo`, as commander parses them. */
+import type { TargetFlags } from '../target/options.ts';
+import type { JsonFlag } from '../visible.ts';
+
+export interface SelectorFlags {
+  readonly since?: string;
+  readonly until?: string;
+  readonly user?: readonly string[];
+  readonly client?: readonly string[];
+  readonly command?: readonly string[];
+  readonly key?: readonly string[];
+  readonly prefix?: readonly string[];
+  readonly db?: string;
+}
+
+interface SharedFlags extends SelectorFlags, JsonFlag {
+  readonly memory?: string;
+}
+
+export interface HistoryFlags extends SharedFlags {
+  readonly summary?: true;
+  readonly limit: string;
+}
+
+export interface UndoFlags extends SharedFlags, Omit<TargetFlags, 'user'> {
+  readonly login?: string;
+  readonly dryRun?: true;
+  readonly yes?: true;
+  readonly separately?: true;
+  readonly allowEviction?: true;
+}

@@ -1,0 +1,139 @@
+/** `kvorum history`: prints the selected changes, or their summary. */
+import { CliError } from '../../common/cli-error.ts';
+import { counted } from '../../files/plurals.ts';
+import { ChangeList, type ListedChange } from '../../history/change-list.ts';
+import { Summary, type SummaryRow } from '../../history/summary.ts';
+import type { ShownValue } from '../../history/value-difference.ts';
+import { actionOf } from '../../server/activity/audit.ts';
+import { jsonText } from '../../server/json/json-reply.ts';
+import { columns } from '../columns.ts';
+import type { PrepareProcess } from '../options.ts';
+import { note, print } from '../visible.ts';
+import type { HistoryFlags } from './flags.ts';
+import { locationsOf, readArchive } from './read-archive.ts';
+import { nothingSelectedText, rangeText, selectionOf, unknownAuthorsProblem } from './selectors.ts';
+import { clientText, keyText, originJson, originText, shortened, shownName, userText } from './text.ts';
+import { localTimeText } from './times.ts';
+
+/** Elements of a value that a line shows. */
+const SHOWN_ELEMENTS_MAX = 5;
+const SUMMARY_COLUMNS = ['FIRST', 'LAST', 'USER', 'CLIENT', 'COMMAND', 'DB', 'PREFIX', 'KEYS', 'CHANGES'];
+
+export async function history(
+  given: readonly string[],
+  flags: HistoryFlags,
+  prepare: PrepareProcess,
+): Promise<void> {
+  const selection = selectionOf(flags, Date.now());
+  if (!/^[1-9]\d*$/.test(flags.limit))
+    throw new CliError(`--limit: "${flags.limit}" is not a positive number`);
+  const limit = Number(flags.limit);
+  const locations = await locationsOf(given, flags.memory, prepare);
+  const recorder = flags.summary ? new Summary(selection) : new ChangeList(limit);
+  const coverage = await readArchive(
+    locations,
+    { selection, end: selection.until, undoesIn: null },
+    recorder,
+  );
+  const { since, until } = coverage;
+  const problem = unknownAuthorsProblem(coverage);
+  if (problem !== null) note(`warning: ${problem}`);
+  if (since > (selection.since ?? since) || until < selection.until)
+    note(`warning: the archive has only the changes ${rangeText(coverage)}`);
+  const isSummary = recorder instanceof Summary;
+  const rows = isSummary ? recorder.rows.sort((one, other) => one.first - other.first).slice(0, limit) : [];
+  const changes = isSummary ? [] : recorder.changes;
+  const total = isSummary ? recorder.rows.length : recorder.total;
+  const omitted = total - rows.length - changes.length;
+  const items = isSummary ? { summary: rows.map(rowJson) } : { changes: changes.map(changeJson) };
+  const lines = isSummary ? columns([SUMMARY_COLUMNS, ...rows.map(rowCells)]) : changes.flatMap(changeLines);
+  if (omitted > 0)
+    lines.push(
+      `${counted(omitted, isSummary ? 'later row' : 'later change')} not shown; select fewer, or raise --limit`,
+    );
+  print(
+    flags,
+    { since, until, ...items, omitted },
+    total === 0 ? [nothingSelectedText(selection, coverage)] : lines,
+  );
+}
+
+function rowCells({ first, last, author, command, database, prefix, keys, changes }: SummaryRow): string[] {
+  const place =
+    database === null
+      ? ['', '', '']
+      : [
+          `${database}`,
+          prefix === null ? '(others)' : prefix === '' ? '(none)' : shownName(prefix),
+          `${keys.isExact ? '' : '~'}${Math.min(keys.count, changes)}`,
+        ];
+  const cells = [localTimeText(first), localTimeText(last), userText(author), clientText(author), command];
+  return [...cells, ...place, `${changes}`].map((cell) => cell || '-');
+}
+
+function rowJson({ author, command, database, prefix, keys, changes, first, last }: SummaryRow): object {
+  const shownPrefix = prefix === null ? null : jsonText(prefix);
+  return {
+    first,
+    last,
+    ...originJson(author),
+    command,
+    database,
+    prefix: shownPrefix,
+    keys: Math.min(keys.count, changes),
+    keysAreExact: keys.isExact,
+    changes,
+  };
+}
+
+function changeLines(change: ListedChange): string[] {
+  const { time, author, command } = change.write;
+  if (!('key' in change))
+    return [`${localTimeText(time)}  ${originText(author)}  ${actionOf(change.command, change.args)}`];
+  const cause = change.reason === null ? `${originText(author)}  ${command}` : originText(change.reason);
+  return [
+    `${localTimeText(time)}  ${cause}  ${keyText(change)}`,
+    `  before  ${valueText(change.before)}`,
+    `  after   ${valueText(change.after)}`,
+  ];
+}
+
+function valueText(value: ShownValue | null): string {
+  if (value === null) return '(missing)';
+  const { type, size, expiresAt, text, elements = [] } = value;
+  const expiry = expiresAt === 0 ? '' : `, expires ${localTimeText(expiresAt)}`;
+  if (text !== undefined) return `${shortened(text)}${expiry}`;
+  const some = elements
+    .slice(0, SHOWN_ELEMENTS_MAX)
+    .map((parts) => parts.slice(0, SHOWN_ELEMENTS_MAX).map(shortened).join(' '));
+  if (elements.length > some.length) some.push('…');
+  return `${type}${size === null ? '' : ` of ${counted(size, 'element')}`}${expiry}${some.length === 0 ? '' : `, with ${some.join(', ')}`}`;
+}
+
+function changeJson(change: ListedChange): object {
+  const { time, author, command } = change.write;
+  if (!('key' in change))
+    return { time, ...originJson(author), command: actionOf(change.command, change.args) };
+  const { reason, database, key, before, after } = change;
+  return {
+    time,
+    ...originJson(reason ?? author),
+    command: reason === null ? command : null,
+    database,
+    key: jsonText(key),
+    before: valueJson(before),
+    after: valueJson(after),
+  };
+}
+
+function valueJson(value: ShownValue | null): object | null {
+  if (value === null) return null;
+  const { type, size, expiresAt, text, elements } = value;
+  return {
+    type,
+    size,
+    expiresAt: expiresAt || null,
+    value: text === undefined ? undefined : jsonText(text),
+    elements: elements?.map((parts) => parts.map(jsonText)),
+  };
+}

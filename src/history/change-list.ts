@@ -1,0 +1,61 @@
+/** Keeps the first selected changes, with what each has done to its key. */
+import type { DataCommand } from '../store/command.ts';
+import type { DatabaseKey } from '../store/keyspace/databases.ts';
+import type { StateMachine } from '../store/state-machine.ts';
+import type { Change, Reason, Recorder } from './tracker.ts';
+import { type Difference, differenceOf } from './value-difference.ts';
+import type { Write } from './write.ts';
+
+export type ListedChange = { readonly write: Write } & (
+  | (DatabaseKey & Difference & { readonly reason: Reason | null })
+  /** A call without keys, such as ACL SETUSER. Its arguments may be secret. */
+  | { readonly command: DataCommand; readonly args: readonly string[] }
+);
+
+export class ChangeList implements Recorder {
+  readonly needsOthers = false;
+  /** The number of all selected changes. */
+  total = 0;
+  readonly #limit: number;
+  #changes: ListedChange[] = [];
+  /** How many changes of the current shard may still be kept. */
+  #room: number;
+
+  constructor(limit: number) {
+    this.#limit = this.#room = limit;
+  }
+
+  /** Oldest first. */
+  get changes(): readonly ListedChange[] {
+    return this.#changes;
+  }
+
+  wantsBefore(): boolean {
+    return this.#room > 0;
+  }
+
+  record(write: Write, changes: readonly Change[], store: StateMachine): void {
+    for (const { isSelected, database, key, reason, before, hadExpired } of changes) {
+      if (!isSelected || !this.#count()) continue;
+      const after = hadExpired ? undefined : store.stored(key, database);
+      this.#changes.push({ write, database, key, reason, ...differenceOf(before ?? null, after ?? null) });
+    }
+  }
+
+  recordAudited(write: Write, command: DataCommand, args: readonly string[]): void {
+    if (this.#count()) this.#changes.push({ write, command, args });
+  }
+
+  endShard(): void {
+    this.#changes = this.#changes
+      .sort((one, other) => one.write.time - other.write.time)
+      .slice(0, this.#limit);
+    this.#room = this.#limit;
+  }
+
+  /** Returns whether the change is kept. */
+  #count(): boolean {
+    this.total++;
+    return this.#room-- > 0;
+  }
+}

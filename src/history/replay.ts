@@ -1,0 +1,113 @@
+/**
+ * Replays the archived logs of a cluster, and reports their changes to a recorder.
+ *
+ * ```
+ * replay.ts ─▶ shard-replay.ts ─▶ tracker.ts ─▶ change-list.ts, summary.ts     kvorum history
+ *                                            └▶ undo-plan.ts ─▶ undo-writer.ts   kvorum undo
+ * ```
+ *
+ * Only one shard at a time is in memory. A shard that has gained slots may have changed a key before another
+ * shard has shown that the key is selected, so it is replayed again if the recorder needs those changes.
+ */
+import { clusterAt, isFirstShard, type ListedArchive, newestCopies } from '../backup/archive-choice.ts';
+import { BackupError } from '../backup/errors.ts';
+import { describeArchives, withArchives } from '../backup/load.ts';
+import { ALL_SLOTS, joined, without } from '../store/slots/ranges.ts';
+import { requireArchive } from './no-archive.ts';
+import { SelectorMatches } from './selector-matches.ts';
+import { type ReplayOptions, type Replayed, ShardReplay } from './shard-replay.ts';
+import type { Recorder } from './tracker.ts';
+
+export interface Coverage {
+  /** The part of the selected time that the archive has, as Unix times in ms. */
+  readonly since: number;
+  readonly until: number;
+  readonly matches: SelectorMatches;
+  /** See `Catalogue.hintFor`. */
+  readonly hint: string;
+}
+
+/** Rejects with a {@link BackupError}, or a system error. */
+export async function replayChanges(
+  locations: readonly string[],
+  options: ReplayOptions,
+  recorder: Recorder,
+): Promise<Coverage> {
+  for (const location of locations) await requireArchive(location, options.environment);
+  return withArchives(locations, options.environment, async (archives) => {
+    const copies = await newestCopies(archives, null);
+    const first = await firstShardOf(copies, locations, options);
+    const matches = new SelectorMatches(options.selection);
+    let { selection } = options;
+    const replay = async ({ archive }: ListedArchive): Promise<Replayed> => {
+      const shard = await ShardReplay.open(archive, { ...options, selection });
+      if (selection.since === null) selection = { ...selection, since: commonStart(shard, copies) };
+      return shard.run(selection, recorder, matches);
+    };
+    const results = new Map([[first, await replay(first)]]);
+    for (const [clusterId, name] of results.get(first)?.listedShards ?? []) {
+      const copy = copies.find((each) => each.clusterId === clusterId);
+      if (copy === undefined)
+        throw new BackupError(
+          `${locations.join(' ')}: the folder ${clusterId} of the shard ${name} is missing; specify its --backup-to location, too`,
+        );
+      if (copy !== first) results.set(copy, await replay(copy));
+    }
+    requireCluster([...results.keys()], locations, options);
+    if (recorder.needsOthers && results.size > 1)
+      for (const [copy, { hasGainedSlots }] of results) if (hasGainedSlots) await replay(copy);
+    const all = [...results.values()];
+    return {
+      since: Math.max(selection.since ?? 0, ...all.map(({ since }) => since)),
+      until: Math.min(selection.until, completeUntil(all)),
+      matches,
+      hint: first.catalogue.hintFor(options.selection.since),
+    };
+  });
+}
+
+async function firstShardOf(
+  copies: readonly ListedArchive[],
+  locations: readonly string[],
+  options: ReplayOptions,
+): Promise<ListedArchive> {
+  requireCluster(copies, locations, options);
+  const firsts = copies.filter(isFirstShard);
+  const chosen =
+    firsts.find(({ clusterId }) => clusterId === options.undoesIn) ??
+    clusterAt(firsts, options.selection.until) ??
+    clusterAt(firsts, null);
+  if (chosen !== null) return chosen;
+  const problem =
+    firsts.length === 0
+      ? 'has no finished backup of a cluster or of its first shard; specify the --backup-to location of that shard, too:'
+      : `holds backups of ${firsts.length} clusters; specify the folders of one:`;
+  const lines = await describeArchives(copies.map(({ archive }) => archive));
+  throw new BackupError([`${locations.join(' ')}: ${problem}`, ...lines].join('\n'));
+}
+
+function requireCluster(
+  copies: readonly ListedArchive[],
+  locations: readonly string[],
+  { undoesIn: clusterId }: ReplayOptions,
+): void {
+  if (clusterId === null || copies.some((copy) => copy.clusterId === clusterId)) return;
+  throw new BackupError(
+    `${locations.join(' ')}: belongs to another cluster (${copies.map((copy) => copy.clusterId).join(', ')}) than the node (${clusterId}); check --url and the location`,
+  );
+}
+
+/**
+ * Returns the time from which all shards that existed at the start of the first one's archive have theirs.
+ */
+function commonStart({ listedShards, startTime }: ShardReplay, copies: readonly ListedArchive[]): number {
+  const others = listedShards.size > 1 ? copies.filter(({ clusterId }) => listedShards.has(clusterId)) : [];
+  return Math.max(startTime, ...others.map(({ catalogue }) => catalogue.backups[0]?.time ?? 0));
+}
+
+/** A shard without slots may have been down for a long time. */
+function completeUntil(results: readonly Replayed[]): number {
+  const owners = results.filter(({ slots }) => slots.length > 0);
+  const isWhole = without(ALL_SLOTS, joined(owners.flatMap(({ slots }) => slots))).length === 0;
+  return Math.min(...(isWhole ? owners : results).map(({ until }) => until));
+}

@@ -1,0 +1,224 @@
+/**
+ * Finds the keys that each request changes while a log is replayed.
+ *
+ * The tracker is a `View` of every database, as a snapshot is, and so sees each key before it changes,
+ * whatever its type and whichever command or script changes it. It ignores requests that are rolled back, and
+ * the keys that a migration copies or sweeps.
+ */
+import type { DataCommand } from '../store/command.ts';
+import { runsScript } from '../store/commands/on-behalf.ts';
+import { loggedCommand } from '../store/encoding/logged.ts';
+import type { DatabaseKey } from '../store/keyspace/databases.ts';
+import type { Entry } from '../store/keyspace/entry.ts';
+import { BUCKET_COUNT } from '../store/keyspace/entry-table.ts';
+import { isExpired, type Keyspace, type View } from '../store/keyspace/keyspace.ts';
+import { type Image, imageOf } from '../store/keyspace/view.ts';
+import type { LoggedRequest } from '../store/skipping.ts';
+import type { StateMachine } from '../store/state-machine.ts';
+import { KeyMap } from './key-map.ts';
+import { hasAuthor, hasCommand, hasKey, type Selection, selectsByAuthor, selectsByKey } from './selection.ts';
+import type { SelectorMatches } from './selector-matches.ts';
+import { type Write, WriteReader } from './write.ts';
+
+/** Why a key has changed without a write to it. */
+export type Reason = 'expired' | 'evicted' | 'leaseEnded';
+
+export type Origin = Write['author'] | Reason;
+
+export interface Change extends DatabaseKey {
+  isSelected: boolean;
+  reason: Reason | null;
+  /** Null if the key was missing, and undefined if the recorder has not asked for it. */
+  readonly before: Image | null | undefined;
+  /** Whether the whole key had expired. If the request has created it again, another change follows. */
+  readonly hadExpired: boolean;
+  readonly lease: number;
+  /** Whether the key was only flushed, or removed by a command that does nothing else. */
+  isIndependent: boolean;
+}
+
+/** Keeps what a command needs of the changes. */
+export interface Recorder {
+  /** Whether it needs changes that are not selected. */
+  readonly needsOthers: boolean;
+  /** Returns false if it is certain not to need a change of this key that is not selected. */
+  mayNeedOther?(key: string): boolean;
+  /** Called before a selected change. */
+  wantsBefore(database: number, key: string, store: StateMachine): boolean;
+  /**
+   * Called after a request, while the store has its result. `isSelected`: apart from its keys. The list is
+   * reused.
+   */
+  record(write: Write, changes: readonly Change[], store: StateMachine, isSelected: boolean): void;
+  /** Called for a selected call that is in the audit trail and names no key, such as ACL SETUSER. */
+  recordAudited(write: Write, command: DataCommand, args: readonly string[]): void;
+  /** Called at the end of a shard's archived log. */
+  endShard?(store: StateMachine): void;
+}
+
+export class Tracker {
+  readonly #store: StateMachine;
+  readonly #selection: Selection;
+  readonly #recorder: Recorder;
+  readonly #matches: SelectorMatches;
+  #watchedDatabases = 0;
+  readonly #reader: WriteReader;
+  /** The running request; null if it needs no tracking. */
+  #request: LoggedRequest | null = null;
+  /**
+   * The latest write, and whether it is selected apart from its keys. An unknown author counts as selected.
+   */
+  #write: Write | null = null;
+  #isSelected = false;
+  readonly #changes: Change[] = [];
+  /** Null while the request has changed at most one key. */
+  #byKey: KeyMap<Change> | null = null;
+  readonly #rollBack = { undo: (): void => this.#clear() };
+
+  constructor(store: StateMachine, selection: Selection, recorder: Recorder, matches: SelectorMatches) {
+    this.#store = store;
+    this.#selection = selection;
+    this.#recorder = recorder;
+    this.#matches = matches;
+    this.#reader = new WriteReader(store);
+  }
+
+  beginEntry(time: number, format: number): void {
+    this.#reader.beginEntry(time, format);
+  }
+
+  /** Also ends the previous request. */
+  beginRequest(request: LoggedRequest): void {
+    this.endRequest();
+    const { databases } = this.#store;
+    while (this.#watchedDatabases < databases.count) this.#watch(databases.at(this.#watchedDatabases++));
+    const write = this.#reader.read(request);
+    if (write !== this.#write) this.#isSelected = this.#selects((this.#write = write));
+    if (this.#isSelected || this.#recorder.needsOthers) this.#request = request;
+  }
+
+  #selects(write: Write): boolean {
+    const selection = this.#selection;
+    if (write.time < (selection.since ?? 0) || write.time > selection.until) return false;
+    this.#matches.add(write);
+    return hasCommand(selection, write) && (write.author === 'unknown' || hasAuthor(selection, write));
+  }
+
+  endRequest(): void {
+    const request = this.#request;
+    const write = this.#write;
+    const changes = this.#changes;
+    this.#request = null;
+    if (request === null || write === null || changes.length === 0) return;
+    for (let at = 0, { length } = changes; at < length; at++) this.#explain(changes[at] as Change, request);
+    if (changes.length > 1 && write.transactionId === null && this.#onlyRemoves(request))
+      for (const change of changes) change.isIndependent = true;
+    const lacksAuthor = write.author === 'unknown' && selectsByAuthor(this.#selection);
+    if (lacksAuthor)
+      for (const change of changes) {
+        if (change.isSelected) this.#matches.addUnknown(write);
+        change.isSelected = false;
+      }
+    this.#recorder.record(write, changes, this.#store, this.#isSelected && !lacksAuthor);
+    this.#clear();
+  }
+
+  /** See `StoreListener.audited`. */
+  audited(args: readonly string[]): void {
+    const [write, selection] = [this.#write, this.#selection];
+    const command = loggedCommand(args, false);
+    if (write === null || !this.#isSelected || !hasAuthor(selection, write) || selectsByKey(selection))
+      return;
+    if (command?.keySpecs.length === 0 && command.audit !== 'flush')
+      this.#recorder.recordAudited(write, command, args);
+  }
+
+  #watch(keyspace: Keyspace): void {
+    const view: View = {
+      packedBytes: 0,
+      heldBytes: 0,
+      textOf: () => undefined,
+      beforeChange: (entry) => this.#add(keyspace, entry.key, entry),
+      beforeAdd: (key) => this.#add(keyspace, key, undefined),
+      beforeAdopt: () => {},
+      beforeClear: () => this.#forEachEntry(keyspace, (entry) => this.#add(keyspace, entry.key, entry, true)),
+      beforeSwap: (other) => {
+        this.#forEachEntry(keyspace, ({ key }) => this.#addToBoth(keyspace, other, key));
+        this.#forEachEntry(other, ({ key }) => this.#addToBoth(keyspace, other, key));
+      },
+    };
+    keyspace.addView(view);
+  }
+
+  #forEachEntry({ table }: Keyspace, visit: (entry: Entry) => void): void {
+    if (this.#request === null) return;
+    for (let bucket = 0; (bucket = table.nextOccupied(bucket)) < BUCKET_COUNT; bucket++)
+      for (const entry of table.entriesOf(bucket)) visit(entry);
+  }
+
+  #addToBoth(one: Keyspace, other: Keyspace, key: string): void {
+    this.#add(one, key, one.peek(key));
+    this.#add(other, key, other.peek(key));
+  }
+
+  #add({ database }: Keyspace, key: string, entry: Entry | undefined, isFlushed = false): void {
+    const store = this.#store;
+    if (this.#request === null || store.shard.hides(key)) return;
+    if (!this.#isSelected && this.#recorder.mayNeedOther?.(key) === false) return;
+    const earlier = this.#earlierChange(database, key);
+    if (earlier !== undefined) return void (earlier.isIndependent &&= isFlushed);
+    const { undo } = store.databases;
+    if (undo.isOpen && this.#changes.length === 0) undo.addLocal(this.#rollBack);
+    const isSelected = this.#isSelected && hasKey(this.#selection, database, key);
+    const isWanted = isSelected && this.#recorder.wantsBefore(database, key, store);
+    const change: Change = {
+      database,
+      key,
+      isSelected,
+      reason: null,
+      before: isWanted ? (entry === undefined ? null : imageOf(entry)) : undefined,
+      hadExpired: entry !== undefined && isExpired(entry, store.time),
+      lease: entry?.lease ?? 0,
+      isIndependent: isFlushed,
+    };
+    this.#changes.push(change);
+    this.#byKey?.add(change);
+  }
+
+  #earlierChange(database: number, key: string): Change | undefined {
+    const first = this.#changes[0];
+    if (first === undefined || (first.key === key && first.database === database)) return first;
+    return (this.#byKey ??= new KeyMap()).get(database, key);
+  }
+
+  /** Sets the reason of a change. If the request has also created the key again, adds that change. */
+  #explain(change: Change, { kind }: LoggedRequest): void {
+    const { database, key, hadExpired, lease } = change;
+    const store = this.#store;
+    if (hadExpired && store.stored(key, database) !== undefined)
+      this.#changes.push({ ...change, before: change.before && null, hadExpired: false });
+    if (hadExpired || kind === 'expire') change.reason = 'expired';
+    else if (kind === 'evict') change.reason = 'evicted';
+    else if (
+      lease !== 0 &&
+      store.leases.get(lease) === undefined &&
+      store.stored(key, database) === undefined
+    )
+      change.reason = 'leaseEnded';
+    else return;
+    change.isSelected &&= !selectsByAuthor(this.#selection) && this.#selection.commands.length === 0;
+  }
+
+  #onlyRemoves(request: LoggedRequest): boolean {
+    if (request.kind !== 'command') return false;
+    const command = loggedCommand(request.args, false);
+    if (command === undefined || runsScript({ command, args: request.args })) return false;
+    return this.#changes.every(({ key, database }) => this.#store.stored(key, database) === undefined);
+  }
+
+  #clear(): void {
+    // Unlike setting the length, this keeps the array's capacity.
+    while (this.#changes.length > 0) this.#changes.pop();
+    this.#byKey = null;
+  }
+}

@@ -1,0 +1,197 @@
+/**
+ * Writes the plan of an undo to the running cluster. Each group is one transaction, which runs only if its
+ * keys are as at the end of the archived log. Groups share transactions until one of those is rejected.
+ */
+import { CliError } from '../common/cli-error.ts';
+import { BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, inBatchesOf } from '../files/batches.ts';
+import { type Command, requestBytes } from '../formats/commands.ts';
+import { quoted } from '../formats/format.ts';
+import type { ReplyError } from '../resp-client/replies.ts';
+import { CHANGED_CODE, UNDO_COMMANDS } from '../store/commands/undo.ts';
+import { keySlot } from '../store/slots/slot.ts';
+import { type KeyCommands, keyCommandsOf, withFields } from '../transfer/backup/key-commands.ts';
+import type { Transaction } from '../transfer/cluster/session-writer.ts';
+import type { KeyUndo } from './undo-plan.ts';
+
+/** The HTTP API takes 10,000 commands, and a key needs two. */
+export const CROSS_SLOT_KEYS_MAX = 5000;
+const CROSS_SLOT_REQUESTS_MAX = 16;
+
+type Group = readonly KeyUndo[];
+
+export interface UndoTarget {
+  /** Whether a transaction on the client port must keep to one slot. */
+  readonly bySlot: boolean;
+  readonly requestBytesMax: number;
+  /** Runs each transaction exactly once. Resolves to the first error of each, or null. */
+  run(transactions: readonly Transaction[]): Promise<readonly (ReplyError | null)[]>;
+  runAcrossSlots(database: number, commands: readonly Command[]): Promise<ReplyError | null>;
+  /** Rejects if the writes have made the cluster evict keys. */
+  verify(): Promise<void>;
+}
+
+interface Step {
+  readonly group: Group;
+  readonly slot: number | null | 'several';
+  readonly writes: readonly (KeyCommands | null)[];
+  readonly bytes: number;
+}
+
+export class UndoWriter {
+  readonly #target: UndoTarget;
+  #selectsDatabases = false;
+
+  constructor(target: UndoTarget) {
+    this.#target = target;
+  }
+
+  fits(group: Group): boolean {
+    const { slot, bytes } = this.#stepOf(group);
+    if (slot !== 'several') return bytes <= this.#target.requestBytesMax;
+    const isInOneDatabase = group.every(({ database }) => database === group[0]?.database);
+    // JSON takes up to six bytes for a control character.
+    return (
+      isInOneDatabase && group.length <= CROSS_SLOT_KEYS_MAX && 6 * bytes <= this.#target.requestBytesMax
+    );
+  }
+
+  /** Calls `onDone` for each group. `isUndone` is false if one of its keys has changed meanwhile. */
+  async write(groups: readonly Group[], onDone: (group: Group, isUndone: boolean) => void): Promise<void> {
+    this.#selectsDatabases = groups.some((group) => group.some(({ database }) => database !== 0));
+    let batch: Step[] = [];
+    let [keys, bytes] = [0, 0];
+    for (const group of this.#inOrder(groups)) {
+      const step = this.#stepOf(group);
+      if (keys + group.length > BATCH_COMMANDS_MAX || bytes + step.bytes > this.#batchBytesMax) {
+        await this.#writeBatch(batch, onDone);
+        [batch, keys, bytes] = [[], 0, 0];
+      }
+      batch.push(step);
+      keys += group.length;
+      bytes += step.bytes;
+    }
+    await this.#writeBatch(batch, onDone);
+  }
+
+  get #batchBytesMax(): number {
+    return Math.min(BATCH_BYTES_MAX, this.#target.requestBytesMax);
+  }
+
+  /**
+   * Missing keys go first. A node can tell that they were not created and deleted only as long as it
+   * remembers all removals since, and every other write of an undo is a removal.
+   */
+  #inOrder(groups: readonly Group[]): Group[] {
+    const ranks = Map.groupBy(groups, (group) => {
+      const slot = this.#target.bySlot ? keySlot(group[0]?.key ?? '') : 0;
+      return group.some(({ version }) => version % 2 === 1) ? -1 - slot : slot;
+    });
+    return [...ranks].sort(([one], [other]) => one - other).flatMap(([, ranked]) => ranked);
+  }
+
+  #stepOf(group: Group): Step {
+    const slots = new Set(group.map(({ key }) => (this.#target.bySlot ? keySlot(key) : null)));
+    const writes = group.map(writeOf);
+    let bytes = 0;
+    for (const [at, undo] of group.entries())
+      bytes += requestBytes(guardOf(undo)) + requestBytes(writes[at]?.final ?? []);
+    return { group, slot: slots.size > 1 ? 'several' : ([...slots][0] ?? null), writes, bytes };
+  }
+
+  async #writeBatch(
+    steps: readonly Step[],
+    onDone: (group: Group, isUndone: boolean) => void,
+  ): Promise<void> {
+    await this.#target.verify();
+    const staged = steps.flatMap(({ group, writes }) =>
+      group.flatMap(({ database }, at) => (writes[at]?.staging ? { ...writes[at].staging, database } : [])),
+    );
+    try {
+      for (const { key, commands, database } of staged) await this.#runOnKey(database, key, commands);
+      const bySlot = Map.groupBy(steps, ({ slot }) => slot);
+      const crossing = (bySlot.get('several') ?? []).map((step) => [step]);
+      bySlot.delete('several');
+      const rejected = await this.#run([...bySlot.values()], onDone);
+      await this.#run(
+        rejected.map((step) => [step]),
+        onDone,
+      );
+      for (let at = 0; at < crossing.length; at += CROSS_SLOT_REQUESTS_MAX)
+        await this.#run(crossing.slice(at, at + CROSS_SLOT_REQUESTS_MAX), onDone);
+    } finally {
+      for (const { key, database } of staged) await this.#runOnKey(database, key, [['UNLINK', key]]);
+    }
+  }
+
+  /** Runs each list of steps as a transaction. Returns the steps that must be tried one by one. */
+  async #run(
+    lists: readonly (readonly Step[])[],
+    onDone: (group: Group, isUndone: boolean) => void,
+  ): Promise<Step[]> {
+    const errors = await this.#send(lists);
+    const rejected: Step[] = [];
+    for (const [at, steps] of lists.entries()) {
+      const error = errors[at] ?? null;
+      if (error?.code === CHANGED_CODE && steps.length > 1) rejected.push(...steps);
+      else if (error === null || error.code === CHANGED_CODE)
+        for (const { group } of steps) onDone(group, error === null);
+    }
+    const failed = errors.findIndex((error) => error !== null && error.code !== CHANGED_CODE);
+    if (failed === -1) return rejected;
+    const group = lists[failed]?.[0]?.group ?? [];
+    const remedy = group.length > 1 ? `; --separately writes its ${group.length} keys one by one` : '';
+    throw new CliError(
+      `the transaction with ${quoted(group[0]?.key ?? '')} was rejected: ${errors[failed]?.text}${remedy}`,
+    );
+  }
+
+  #send(lists: readonly (readonly Step[])[]): Promise<readonly (ReplyError | null)[]> {
+    if (lists[0]?.[0]?.slot === 'several')
+      return Promise.all(
+        lists.map((steps) =>
+          this.#target.runAcrossSlots(steps[0]?.group[0]?.database ?? 0, commandsOf(steps, false)),
+        ),
+      );
+    return this.#target.run(
+      lists.map((steps) => ({
+        slot: steps[0]?.slot as number | null,
+        commands: commandsOf(steps, this.#selectsDatabases),
+      })),
+    );
+  }
+
+  /** Builds or removes the temporary key of a large value. */
+  async #runOnKey(database: number, key: string, commands: Iterable<Command>): Promise<void> {
+    const slot = this.#target.bySlot ? keySlot(key) : null;
+    const select = this.#selectsDatabases ? [['SELECT', String(database)]] : [];
+    for await (const batch of inBatchesOf(withFields(commands, { database, offset: 0 }))) {
+      const [error] = await this.#target.run([
+        { slot, commands: [...select, ...batch.map(({ args }) => args)] },
+      ]);
+      if (error) throw new CliError(`writing ${quoted(key)} was rejected: ${error.text}`);
+    }
+  }
+}
+
+function guardOf({ key, version, checksum }: KeyUndo): Command {
+  return [UNDO_COMMANDS.condition, key, String(version), String(checksum)];
+}
+
+function writeOf({ action, database, key, before }: KeyUndo): KeyCommands | null {
+  if (action === 'none') return null;
+  if (before === null || action === 'expire') return { staging: null, final: ['DEL', key] };
+  return keyCommandsOf({ database, key, image: before }, true);
+}
+
+function commandsOf(steps: readonly Step[], selectsDatabases: boolean): Command[] {
+  const commands: Command[] = [];
+  let selected = -1;
+  for (const { group, writes } of steps)
+    for (const [at, undo] of group.entries()) {
+      if (selectsDatabases && undo.database !== selected) commands.push(['SELECT', String(undo.database)]);
+      selected = undo.database;
+      commands.push(guardOf(undo));
+      if (writes[at]) commands.push(writes[at].final);
+    }
+  return commands;
+}

@@ -1,0 +1,402 @@
+/** Undoes incidents in a store, from its archived log. */
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import * as fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+import { temporaryDirectory } from '../../test/support/temporary.ts';
+import { asScript, command, type Command, FILL, KEYS, readsOf } from '../../test/support/undo-writes.ts';
+import { NAMES, TestShards } from '../backup/testing/shards.ts';
+import { keySlot } from '../store/slots/slot.ts';
+import { call, Recorder } from '../store/testing/harness.ts';
+import { numberOf, prepare, send, slotsOfKeys } from '../store/testing/participating.ts';
+import type { Selection } from './selection.ts';
+import { ArchivedStore, CLUSTER_ID, type PlannedUndo, planUndo, selectionOf } from './testing/incident.ts';
+
+const BAD = { users: ['bad'] };
+
+function newStore(): ArchivedStore {
+  return new ArchivedStore(temporaryDirectory());
+}
+
+async function plan(
+  live: ArchivedStore,
+  fields: Partial<Selection> = BAD,
+  options: Parameters<typeof planUndo>[3] = {},
+): Promise<PlannedUndo> {
+  await live.archive();
+  return planUndo(live.root, selectionOf(live.now, fields), () => live, options);
+}
+
+/** Returns `<key> <reason>` for each key that is left out. */
+async function undo(...args: Parameters<typeof plan>): Promise<string[]> {
+  const planned = await plan(...args);
+  expect(await planned.write()).toEqual([]);
+  return planned.leftOut.map(({ key, reason }) => `${key} ${reason}`).sort();
+}
+
+describe('random writes of a good and a bad user', () => {
+  const PLACES = [0, 1].flatMap((database) =>
+    KEYS.map((key) => ({ database, key, id: `${database} ${key}` })),
+  );
+  const several = fc.array(command, { minLength: 2, maxLength: 3 });
+  const request = fc.oneof(
+    { weight: 30, arbitrary: command.map((args): Command[] => [args]) },
+    { weight: 5, arbitrary: several },
+    { weight: 4, arbitrary: several.map((commands) => [asScript(commands)]) },
+    { weight: 3, arbitrary: several.map((commands) => [['SELECT', '1'], ...commands]) },
+    { weight: 2, arbitrary: fc.constantFrom(...KEYS).map((key) => [['MOVE', key, '1']]) },
+    {
+      weight: 1,
+      arbitrary: fc.constantFrom<Command[]>([['FLUSHDB']], [['FLUSHALL']], [['SWAPDB', '0', '1']]),
+    },
+  );
+  const steps = fc.array(fc.record({ user: fc.constantFrom('good', 'bad', 'bad'), request }), {
+    maxLength: 25,
+  });
+
+  function contentsOf({ store, now }: ArchivedStore): Map<string, string> {
+    const read = (database: number, args: Command): string => {
+      const recorder = new Recorder();
+      store.read(call(...args).command, args, recorder, now, database);
+      return String(recorder.replies[0]);
+    };
+    return new Map(
+      PLACES.map(({ database, key, id }) => [
+        id,
+        readsOf(key)
+          .map((args) => read(database, args))
+          .join('|'),
+      ]),
+    );
+  }
+
+  test('each key has its earlier value or is listed, and no good write is lost', {
+    timeout: 120_000,
+  }, async () => {
+    const totals = { undone: 0, conflicts: 0, blocked: 0 };
+    const property = fc.asyncProperty(steps, steps, fc.boolean(), async (early, late, keepsGroups) => {
+      const live = newStore();
+      for (const args of FILL) live.as('good', args);
+      const earlier = new Map<string, string>();
+      /** The keys that the good user has visibly changed after the bad one, and those that it may have. */
+      const [overwritten, named] = [new Set<string>(), new Set<string>()];
+      const transactions: string[][] = [];
+      const run = (user: string, commands: readonly Command[]): string[] => {
+        const before = contentsOf(live);
+        live.as(user, ...commands);
+        const after = contentsOf(live);
+        const words = commands.flat();
+        const isGlobal = words.some((word) => /^(?:FLUSH|SWAP)/.test(word));
+        if (user === 'good')
+          for (const { key, id } of PLACES) if (isGlobal || words.includes(key)) named.add(id);
+        const changed = PLACES.map(({ id }) => id).filter((id) => before.get(id) !== after.get(id));
+        for (const id of changed)
+          if (user === 'bad' && !earlier.has(id)) earlier.set(id, before.get(id)!);
+          else if (user === 'good' && earlier.has(id)) overwritten.add(id);
+        if (user === 'bad' && (commands.length > 1 || words[0] === 'EVAL')) transactions.push(changed);
+        return changed;
+      };
+      for (const { user, request: commands } of early) run(user, commands);
+      const planned = await plan(live, BAD, { keepsGroups });
+      const lateKeys = new Set(late.slice(0, 3).flatMap(({ request: commands }) => run('good', commands)));
+      const before = contentsOf(live);
+      const rejected = await planned.write();
+      const after = contentsOf(live);
+      const listed = new Set(planned.leftOut.map(({ database, key }) => `${database} ${key}`));
+      const isListed = (id: string): boolean => listed.has(id) || rejected.includes(id.slice(2));
+
+      for (const { id } of PLACES) {
+        if (listed.has(id) || overwritten.has(id) || lateKeys.has(id) || !earlier.has(id))
+          expect(after.get(id), `${id} is kept`).toBe(before.get(id));
+        if (earlier.has(id) && !isListed(id) && !lateKeys.has(id))
+          expect(after.get(id), `${id} is undone`).toBe(earlier.get(id));
+      }
+      for (const { database, key, reason } of planned.leftOut)
+        expect(
+          reason === 'conflict' ? named.has(`${database} ${key}`) : keepsGroups,
+          `${key}: ${reason}`,
+        ).toBe(true);
+      for (const ids of keepsGroups ? transactions : [])
+        if (ids.some((id) => after.get(id) !== before.get(id)))
+          expect(ids.map((id) => after.get(id))).toEqual(ids.map((id) => earlier.get(id)));
+
+      if (late.length === 0) {
+        const repeated = await plan(live, BAD, { keepsGroups });
+        expect([repeated.groups, repeated.leftOut]).toEqual([[], planned.leftOut]);
+      }
+      totals.undone += planned.groups.length;
+      for (const { reason } of planned.leftOut) totals[reason === 'conflict' ? 'conflicts' : 'blocked']++;
+    });
+    await fc.assert(property, { numRuns: 120 });
+    for (const total of Object.values(totals)) expect(total).toBeGreaterThan(20);
+  });
+});
+
+describe('a write after the end of the archived log', () => {
+  test.each([
+    ['an overwrite', 'SET k bad', ['SET k good']],
+    ['an overwrite with the same value', 'SET k bad', ['SET k bad']],
+    ['a deletion', 'SET k bad', ['DEL k']],
+    ['a key that is created and deleted', 'DEL k', ['SET k good', 'DEL k']],
+    ['an acknowledgement, which keeps the version', 'XADD s 2-0 f bad', ['XACK s g 1-0']],
+  ])('is kept: %s', async (_title, bad, later) => {
+    const live = newStore();
+    for (const line of [
+      'MSET k old other old',
+      'XADD s 1-0 f v',
+      'XGROUP CREATE s g 0',
+      'XREADGROUP GROUP g c STREAMS s >',
+    ])
+      live.as('good', line);
+    live.as('bad', bad);
+    live.as('bad', 'SET other bad');
+    const planned = await plan(live);
+    for (const line of later) live.as('good', line);
+    const key = bad.split(' ')[1]!;
+    const dump = live.run('DUMP', key);
+    expect(await planned.write()).toEqual([key]);
+    expect([live.run('DUMP', key), live.run('GET', 'other')]).toEqual([dump, 'old']);
+  });
+});
+
+test('a key that another user has created and deleted stays deleted', async () => {
+  const live = newStore();
+  for (const [user, line] of [
+    ['good', 'SET k old'],
+    ['bad', 'DEL k'],
+    ['good', 'SET k new'],
+    ['good', 'DEL k'],
+  ] as const)
+    live.as(user, line);
+  expect(await undo(live)).toEqual(['k conflict']);
+  expect(live.run('EXISTS', 'k')).toBe(0);
+});
+
+test('a conflict blocks the transactions that share keys, but not a flush or a DEL', async () => {
+  const live = newStore();
+  live.as('good', 'MSET a 0 b 0 c 0 d 0 e 0');
+  live.as('good', 'SELECT 1', 'MSET f 0 g 0');
+  live.as('bad', 'INCR a', 'INCR b');
+  live.as('bad', 'INCR b', 'INCR c');
+  live.as('bad', 'DEL d e');
+  live.as('bad', 'SELECT 1', 'FLUSHDB');
+  // The key `a` has its earlier value again, but an undo of `b` alone would be half of a transaction.
+  live.as('good', 'DECR a', 'SET d new', 'SELECT 1', 'SET f new');
+  expect(await undo(live)).toEqual([
+    'a conflict',
+    'b transaction',
+    'c transaction',
+    'd conflict',
+    'f conflict',
+  ]);
+  expect([live.run('MGET', 'b', 'c', 'd', 'e'), live.store.peek('g', 1)]).toEqual([
+    ['2', '1', 'new', '0'],
+    '0',
+  ]);
+  expect(await undo(live, BAD, { keepsGroups: false })).toEqual(['d conflict', 'f conflict']);
+  expect(live.run('MGET', 'a', 'b', 'c')).toEqual(['0', '0', '0']);
+});
+
+test('a transaction is left out if the selection has only some of its keys, or if it is too large', async () => {
+  const live = newStore();
+  live.as('bad', 'SET order:1 x', 'SET stock:1 x');
+  expect(await undo(live, { prefixes: ['order:'] })).toEqual(['order:1 transaction']);
+  expect(await undo(live, BAD, { requestBytesMax: 100 })).toEqual(['order:1 tooLarge', 'stock:1 tooLarge']);
+  expect(live.store.size).toBe(2);
+});
+
+test('expiry is no conflict, and a key whose earlier time has passed does not return', async () => {
+  const live = newStore();
+  live.as('good', 'MSET kept old lazy old');
+  for (const key of ['deleted', 'overwritten']) live.as('good', `SET ${key} old PX 100`);
+  for (const line of ['PEXPIRE kept 10', 'PEXPIRE lazy 10', 'DEL deleted', 'SET overwritten bad'])
+    live.as('bad', line);
+  live.now += 1000;
+  live.expire(['kept']);
+  live.as('good', 'DEL lazy');
+  expect(await undo(live)).toEqual([]);
+  expect(live.run('MGET', 'kept', 'lazy', 'deleted', 'overwritten')).toEqual(['old', 'old', null, null]);
+  expect(live.run('PTTL', 'kept')).toBe(-1);
+});
+
+test('locks, leased keys and settings are left out, and the end of a lease is not undone', async () => {
+  const live = newStore();
+  const [lease, ended] = [1, 2].map(() => live.as('good', 'KVORUM.LEASE GRANT 60000') as number);
+  live.as('good', `KVORUM.LOCK lock ${lease}`);
+  live.as('good', `SET leased old LEASE ${lease}`);
+  live.as('good', `SET ephemeral old LEASE ${ended}`);
+  for (const line of [
+    'DEL lock',
+    'SET leased bad',
+    `KVORUM.LEASE REVOKE ${ended}`,
+    'CONFIG SET maxmemory-policy allkeys-lru',
+  ])
+    live.as('bad', line);
+  expect((await plan(live)).administrative).toBe(1);
+  expect(await undo(live)).toEqual(['leased leased', 'lock lock']);
+  expect(live.run('MGET', 'leased', 'ephemeral')).toEqual(['bad', null]);
+});
+
+test('a request that is rolled back is neither selected nor a conflict', async () => {
+  const live = newStore();
+  live.as('good', 'SET k old');
+  live.as('bad', 'SET k bad');
+  live.allowance = { dataBytes: 2 ** 20, memoryBytes: 2 ** 20, heldBytes: 2 ** 20, offHeapBytes: 2 ** 20 };
+  expect(live.as('good', 'SET k good', 'SETRANGE large 100000000 x')).toBeInstanceOf(Error);
+  live.allowance = null;
+  expect(await undo(live)).toEqual([]);
+  expect(live.run('GET', 'k')).toBe('old');
+});
+
+test('an undo can be undone, also for a value that takes several commands', async () => {
+  const live = newStore();
+  const large = 'x'.repeat(9 * 2 ** 20);
+  live.as('good', ['SELECT', '2'], ['SET', 'k', large]);
+  live.as('bad', 'SELECT 2', 'SET k bad');
+  await undo(live);
+  expect([live.store.size, live.as('good', 'SELECT 2', 'STRLEN k')]).toEqual([1, ['OK', large.length]]);
+  expect(await undo(live, { clients: ['kvorum-undo'] })).toEqual([]);
+  expect([live.store.size, live.store.peek('k', 2)]).toEqual([1, 'bad']);
+});
+
+describe('nothing is planned', () => {
+  async function threeFiles(): Promise<{ live: ArchivedStore; middle: string }> {
+    const live = newStore();
+    for (const value of ['1', '2', '3']) {
+      live.as('bad', `SET k ${value}`);
+      await live.archive();
+    }
+    const folder = join(live.root, CLUSTER_ID);
+    return { live, middle: join(folder, readdirSync(folder).find((name) => name.endsWith('-2-2.kvlog'))!) };
+  }
+
+  test('after a gap, unless a later backup precedes the selected time', async () => {
+    const { live, middle } = await threeFiles();
+    rmSync(middle);
+    live.backUp();
+    live.as('bad', 'SET k 4');
+    await expect(plan(live)).rejects.toThrow(/has a gap after entry 1, .* pass a --since after/);
+    await undo(live, { since: live.now });
+    expect(live.run('GET', 'k')).toBe('3');
+  });
+
+  test('from a damaged file', async () => {
+    const { live, middle } = await threeFiles();
+    writeFileSync(middle, 'damaged', { flag: 'r+' });
+    await expect(plan(live)).rejects.toThrow(middle);
+  });
+
+  test('for a time before the oldest backup', async () => {
+    const { live } = await threeFiles();
+    const folder = join(live.root, CLUSTER_ID);
+    rmSync(join(folder, readdirSync(folder).find((name) => name.endsWith('.backup'))!));
+    live.as('bad', 'FLUSHALL');
+    live.backUp();
+    await expect(plan(live, { since: live.now - 1 })).rejects.toThrow(
+      'has no changes before its oldest backup',
+    );
+  });
+
+  test('for another cluster', async () => {
+    const { live } = await threeFiles();
+    await expect(plan(live, BAD, { clusterId: 'd0'.repeat(16) })).rejects.toThrow(
+      'belongs to another cluster',
+    );
+  });
+});
+
+describe('with several shards', () => {
+  const keyIn = (first: number, last: number, prefix: string): string => {
+    for (let at = 0; ; at++)
+      if (keySlot(prefix + at) >= first && keySlot(prefix + at) <= last) return prefix + at;
+  };
+
+  function as(shards: TestShards, user: string, ...[name = '', key = '', ...args]: string[]): void {
+    shards.tick();
+    const shard = shards[shards.ownerOf(key)!];
+    shard.author = { user, client: '' };
+    shard.run(name, key, ...args);
+    shard.author = null;
+  }
+
+  async function planAll(shards: TestShards, fields: Partial<Selection> = BAD): Promise<PlannedUndo> {
+    const [root, { now }] = [temporaryDirectory(), shards.main];
+    for (const name of NAMES) await shards.archive(root, name);
+    const options = { clusterId: shards.idOf('s2'), bySlot: true };
+    return planUndo(root, selectionOf(now, fields), (key) => shards[shards.ownerOf(key)!], options);
+  }
+
+  test.each([
+    ['s2', 'main', [5500, 9000]],
+    ['main', 's3', [0, 3000]],
+  ] as const)('keys are followed from %s to %s', async (from, to, slots) => {
+    const shards = new TestShards();
+    const keys = ['once', 'twice', 'deleted', 'overwritten', 'recreated'].map((name) =>
+      keyIn(slots[0], slots[1], name),
+    );
+    const [once, twice, deleted, overwritten, recreated] = keys as [string, string, string, string, string];
+    for (const key of keys) as(shards, 'good', 'SET', key, 'old');
+    for (const key of [once, twice, overwritten]) as(shards, 'bad', 'SET', key, 'bad');
+    for (const key of [deleted, recreated]) as(shards, 'bad', 'DEL', key);
+    Array.from(shards.migration(from, to, [slots]));
+    as(shards, 'bad', 'SET', twice, 'worse');
+    for (const key of [overwritten, recreated]) as(shards, 'good', 'SET', key, 'new');
+    as(shards, 'good', 'DEL', recreated);
+    const planned = await planAll(shards);
+    expect(planned.leftOut.map(({ key }) => key)).toEqual([overwritten, recreated]);
+    expect(await planned.write()).toEqual([]);
+    expect(keys.map((key) => shards.run('GET', key))).toEqual(['old', 'old', 'old', 'new', null]);
+  });
+
+  describe('a transaction across shards', () => {
+    const [first, second] = [keyIn(0, 5000, 'a'), keyIn(6000, 9000, 'b')];
+
+    /** Returns the time of the decision, and a function that commits the second part a second later. */
+    function decide(shards: TestShards): { time: number; commit: () => void } {
+      shards.tick();
+      for (const [shard, key] of [
+        [shards.main, first],
+        [shards.s2, second],
+      ] as const)
+        prepare(shard, [call('SET', key, 'bad')], {
+          slots: slotsOfKeys(key),
+          author: { user: 'bad', client: '' },
+        });
+      const numbers = { main: numberOf(shards.main), s2: numberOf(shards.s2) };
+      const { time } = send(shards.main, {
+        type: 'decide',
+        id: 't',
+        numbers,
+        applies: true,
+        time: 0,
+        reply: null,
+      }) as { time: number };
+      shards.tick(1000);
+      return { time, commit: () => send(shards.s2, { type: 'commit', id: 't', number: numbers.s2, time }) };
+    }
+
+    test('is selected as a whole by the time of its decision', async () => {
+      const shards = new TestShards();
+      const { time, commit } = decide(shards);
+      commit();
+      const { groups } = await planAll(shards, { ...BAD, since: time, until: time });
+      expect(groups.map((group) => group.map(({ key }) => key))).toEqual([[first, second]]);
+      expect((await planAll(shards, { since: time + 1 })).groups).toEqual([]);
+    });
+
+    test('is left out if one part has a conflict, is not selected, or is not committed', async () => {
+      const shards = new TestShards();
+      const { commit } = decide(shards);
+      const reasons = async (fields?: Partial<Selection>): Promise<string[]> => {
+        const { groups, leftOut } = await planAll(shards, fields);
+        expect(groups).toEqual([]);
+        return leftOut.map(({ reason }) => reason);
+      };
+      expect(await reasons()).toEqual(['conflict']);
+      commit();
+      expect(await reasons({ keys: [first] })).toEqual(['transaction']);
+      as(shards, 'good', 'SET', second, 'new');
+      expect(await reasons()).toEqual(['transaction', 'conflict']);
+    });
+  });
+});
