@@ -48,8 +48,8 @@ export class ArchivedState {
         `the log skips a request of entry ${target.entry}, but the file ${nameOfSkip({ ...target, index })} is missing from the archive; create it as an empty file`,
       );
     const skipped = skips.filter(({ entry }) => entry === index).map(({ position }) => position);
-    const withSkips: RequestFilter = (position, request) =>
-      filter?.(position, request) === 'stop' ? 'stop' : !skipped.includes(position);
+    const withSkips: RequestFilter = (position, request, database) =>
+      filter?.(position, request, database) === 'stop' ? 'stop' : !skipped.includes(position);
     store.applyBatch(index, batch, skipped.length === 0 ? filter : withSkips);
   }
 

@@ -30,8 +30,8 @@ export class ChangeList implements Recorder {
     return this.#changes;
   }
 
-  wantsBefore(): boolean {
-    return this.#room > 0;
+  wantsBefore(_database: number, _key: string, position: number): boolean {
+    return position < this.#room;
   }
 
   record(write: Write, changes: readonly Change[], store: StateMachine): void {

@@ -1,8 +1,9 @@
+import { LargeMap } from '../store/base/large-map.ts';
 import type { DatabaseKey } from '../store/keyspace/databases.ts';
 
 /** Items by their database and key. */
 export class KeyMap<Item extends DatabaseKey> {
-  readonly #byDatabase: (Map<string, Item> | undefined)[] = [];
+  readonly #byDatabase: (LargeMap<string, Item> | undefined)[] = [];
 
   get isEmpty(): boolean {
     return this.#byDatabase.length === 0;
@@ -13,11 +14,11 @@ export class KeyMap<Item extends DatabaseKey> {
   }
 
   add(item: Item): Item {
-    (this.#byDatabase[item.database] ??= new Map()).set(item.key, item);
+    (this.#byDatabase[item.database] ??= new LargeMap()).set(item.key, item);
     return item;
   }
 
-  *[Symbol.iterator](): IterableIterator<Item> {
-    for (const items of this.#byDatabase) yield* items?.values() ?? [];
+  forEach(visit: (item: Item) => void): void {
+    for (const items of this.#byDatabase) items?.forEach(visit);
   }
 }

@@ -11,7 +11,7 @@ export const ARCHIVE_REMEDY =
 export async function requireArchive(location: string, environment: Environment): Promise<void> {
   const problem = await problemOf(location, environment).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error;
-    return 'does not exist';
+    return 'there is no such directory';
   });
   if (problem !== null) throw new BackupError(`${location}: ${problem}; ${ARCHIVE_REMEDY}`);
 }

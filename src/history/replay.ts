@@ -93,7 +93,7 @@ function requireCluster(
 ): void {
   if (clusterId === null || copies.some((copy) => copy.clusterId === clusterId)) return;
   throw new BackupError(
-    `${locations.join(' ')}: belongs to another cluster (${copies.map((copy) => copy.clusterId).join(', ')}) than the node (${clusterId}); check --url and the location`,
+    `${locations.join(' ')}: belongs to another cluster or shard (${copies.map((copy) => copy.clusterId).join(', ')}) than the node (${clusterId}); check --url, and specify the locations of all shards`,
   );
 }
 

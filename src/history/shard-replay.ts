@@ -95,7 +95,8 @@ export class ShardReplay {
     let hasGainedSlots = false;
     store.listener = {
       ...NO_EVENTS,
-      audited: (args) => tracker.audited(args),
+      audited: (args, database) => tracker.audited(args, database),
+      called: (_name, args, database) => tracker.addNamedKeys(args, database),
       entryEnded: () => tracker.endRequest(),
       shardChanged: () => {
         if (store.time < (selection.since ?? 0)) this.listedShards.clear();
@@ -137,8 +138,8 @@ export class ShardReplay {
   }
 
   async #apply(log: ArchiveFile, { skips }: Catalogue, tracker: Tracker): Promise<void> {
-    const filter: RequestFilter = (_position, request) => {
-      tracker.beginRequest(request);
+    const filter: RequestFilter = (_position, request, database) => {
+      tracker.beginRequest(request, database);
       return true;
     };
     for (const batch of await this.#state.read(log)) {

@@ -5,7 +5,8 @@
  * whatever its type and whichever command or script changes it. It ignores requests that are rolled back, and
  * the keys that a migration copies or sweeps.
  */
-import type { DataCommand } from '../store/command.ts';
+import { type DataCommand, keysOf } from '../store/command.ts';
+import { selectedCommand } from '../store/commands/databases.ts';
 import { runsScript } from '../store/commands/on-behalf.ts';
 import { loggedCommand } from '../store/encoding/logged.ts';
 import type { DatabaseKey } from '../store/keyspace/databases.ts';
@@ -18,7 +19,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { KeyMap } from './key-map.ts';
 import { hasAuthor, hasCommand, hasKey, type Selection, selectsByAuthor, selectsByKey } from './selection.ts';
 import type { SelectorMatches } from './selector-matches.ts';
-import { type Write, WriteReader } from './write.ts';
+import { isUndo, type Write, WriteReader } from './write.ts';
 
 /** Why a key has changed without a write to it. */
 export type Reason = 'expired' | 'evicted' | 'leaseEnded';
@@ -43,8 +44,8 @@ export interface Recorder {
   readonly needsOthers: boolean;
   /** Returns false if it is certain not to need a change of this key that is not selected. */
   mayNeedOther?(key: string): boolean;
-  /** Called before a selected change. */
-  wantsBefore(database: number, key: string, store: StateMachine): boolean;
+  /** Called before a selected change. `position`: among the selected changes of its request. */
+  wantsBefore(database: number, key: string, position: number, store: StateMachine): boolean;
   /**
    * Called after a request, while the store has its result. `isSelected`: apart from its keys. The list is
    * reused.
@@ -52,9 +53,18 @@ export interface Recorder {
   record(write: Write, changes: readonly Change[], store: StateMachine, isSelected: boolean): void;
   /** Called for a selected call that is in the audit trail and names no key, such as ACL SETUSER. */
   recordAudited(write: Write, command: DataCommand, args: readonly string[]): void;
+  /** Called for a flush that is not selected. `database`: null for all. */
+  recordOtherFlush?(write: Write, database: number | null, store: StateMachine): void;
+  /** Whether the writes of earlier undos are selected only by the name of their client. */
+  readonly sparesUndos?: true;
   /** Called at the end of a shard's archived log. */
   endShard?(store: StateMachine): void;
 }
+
+/** The commands that add or remove the elements that they name, and the types of their keys. */
+const ELEMENT_WRITES: ReadonlyMap<string, string> = new Map(
+  Object.entries({ sadd: 'set', srem: 'set', zadd: 'zset', zrem: 'zset', hdel: 'hash', lrem: 'list' }),
+);
 
 export class Tracker {
   readonly #store: StateMachine;
@@ -71,8 +81,11 @@ export class Tracker {
   #write: Write | null = null;
   #isSelected = false;
   readonly #changes: Change[] = [];
+  #selectedChanges = 0;
   /** Null while the request has changed at most one key. */
   #byKey: KeyMap<Change> | null = null;
+  /** The last request whose rollback drops the changes. */
+  #undoSerial = -1;
   readonly #rollBack = { undo: (): void => this.#clear() };
 
   constructor(store: StateMachine, selection: Selection, recorder: Recorder, matches: SelectorMatches) {
@@ -88,19 +101,44 @@ export class Tracker {
   }
 
   /** Also ends the previous request. */
-  beginRequest(request: LoggedRequest): void {
+  beginRequest(request: LoggedRequest, database: number): void {
     this.endRequest();
     const { databases } = this.#store;
     while (this.#watchedDatabases < databases.count) this.#watch(databases.at(this.#watchedDatabases++));
     const write = this.#reader.read(request);
     if (write !== this.#write) this.#isSelected = this.#selects((this.#write = write));
-    if (this.#isSelected || this.#recorder.needsOthers) this.#request = request;
+    if (!this.#isSelected && !this.#recorder.needsOthers) return;
+    this.#request = request;
+    if (request.kind === 'command') this.addNamedKeys(request.args, database);
+    else if (request.kind === 'transaction') {
+      let selected = database;
+      for (const args of request.calls)
+        if (args[0] === selectedCommand.name) selected = Number(args[1]);
+        else this.addNamedKeys(args, selected);
+    }
+  }
+
+  /**
+   * Counts another client's removal or addition as a change even if it finds nothing to do. A selected write
+   * may have been first, as when a user logs out after the sessions were flushed.
+   */
+  addNamedKeys(args: readonly string[], database: number): void {
+    const command = this.#isSelected || this.#request === null ? undefined : loggedCommand(args, false);
+    if (command === undefined) return;
+    const type = ELEMENT_WRITES.get(command.name);
+    if (type === undefined && command.keySpecs[0]?.flags.includes('RM') !== true) return;
+    const keyspace = this.#store.databases.at(database);
+    for (const key of keysOf(command, args)) {
+      const entry = keyspace.peek(key);
+      if (entry === undefined || entry.type === type) this.#add(keyspace, key, entry);
+    }
   }
 
   #selects(write: Write): boolean {
     const selection = this.#selection;
     if (write.time < (selection.since ?? 0) || write.time > selection.until) return false;
     this.#matches.add(write);
+    if (this.#recorder.sparesUndos && selection.clients.length === 0 && isUndo(write)) return false;
     return hasCommand(selection, write) && (write.author === 'unknown' || hasAuthor(selection, write));
   }
 
@@ -124,13 +162,15 @@ export class Tracker {
   }
 
   /** See `StoreListener.audited`. */
-  audited(args: readonly string[]): void {
+  audited(args: readonly string[], database: number): void {
     const [write, selection] = [this.#write, this.#selection];
     const command = loggedCommand(args, false);
-    if (write === null || !this.#isSelected || !hasAuthor(selection, write) || selectsByKey(selection))
-      return;
-    if (command?.keySpecs.length === 0 && command.audit !== 'flush')
-      this.#recorder.recordAudited(write, command, args);
+    if (write === null || command?.keySpecs.length !== 0) return;
+    const isSelected = this.#isSelected && hasAuthor(selection, write);
+    if (command.audit !== 'flush') {
+      if (isSelected && !selectsByKey(selection)) this.#recorder.recordAudited(write, command, args);
+    } else if (!isSelected && /^flush(?:db|all)$/.test(command.name))
+      this.#recorder.recordOtherFlush?.(write, command.databases === 'all' ? null : database, this.#store);
   }
 
   #watch(keyspace: Keyspace): void {
@@ -167,10 +207,12 @@ export class Tracker {
     if (!this.#isSelected && this.#recorder.mayNeedOther?.(key) === false) return;
     const earlier = this.#earlierChange(database, key);
     if (earlier !== undefined) return void (earlier.isIndependent &&= isFlushed);
-    const { undo } = store.databases;
-    if (undo.isOpen && this.#changes.length === 0) undo.addLocal(this.#rollBack);
     const isSelected = this.#isSelected && hasKey(this.#selection, database, key);
-    const isWanted = isSelected && this.#recorder.wantsBefore(database, key, store);
+    if (isFlushed && !isSelected) return;
+    const { undo } = store.databases;
+    if (undo.isOpen && undo.serial !== this.#undoSerial) undo.addLocal(this.#rollBack);
+    if (undo.isOpen) this.#undoSerial = undo.serial;
+    const isWanted = isSelected && this.#recorder.wantsBefore(database, key, this.#selectedChanges++, store);
     const change: Change = {
       database,
       key,
@@ -220,5 +262,6 @@ export class Tracker {
     // Unlike setting the length, this keeps the array's capacity.
     while (this.#changes.length > 0) this.#changes.pop();
     this.#byKey = null;
+    this.#selectedChanges = 0;
   }
 }

@@ -21,7 +21,7 @@ import { isString, textOf, typeOf, type Value } from '../store/types/value.ts';
 import { contentHashOf } from '../transfer/data/fingerprint.ts';
 import { KeyMap } from './key-map.ts';
 import type { Change, Recorder } from './tracker.ts';
-import type { Write } from './write.ts';
+import { isUndo, type Write } from './write.ts';
 
 export type OtherWrite = Pick<Write, 'time' | 'author' | 'command'>;
 
@@ -64,6 +64,8 @@ const FILTER_BITS: number = 2 ** 22;
 /** A node of a disjoint-set forest. */
 class Group {
   obstacle: Obstacle | null = null;
+  /** Filled for each root when the plan is made. */
+  readonly members: TrackedKey[] = [];
   #parent: Group | null = null;
 
   get root(): Group {
@@ -93,6 +95,8 @@ class TrackedKey implements KeyUndo {
   firstSelected = Infinity;
   lastOther = 0;
   otherWrite: OtherWrite | null = null;
+  /** Whether an earlier undo has restored `before`. That write is no conflict. */
+  wasUndone = false;
   group: Group | null = null;
   /** The remaining fields describe the end of the archived log, in the shard that owns the key then. */
   action: Action = 'revert';
@@ -105,6 +109,12 @@ class TrackedKey implements KeyUndo {
     this.key = key;
   }
 
+  addOther({ time, author, command }: Write, writeNumber: number): void {
+    if (writeNumber <= this.lastOther) return;
+    this.lastOther = writeNumber;
+    this.otherWrite = { time, author, command };
+  }
+
   get hasConflict(): boolean {
     return this.lastOther > this.firstSelected;
   }
@@ -115,6 +125,7 @@ class TrackedKey implements KeyUndo {
 }
 
 export class UndoPlanner implements Recorder {
+  readonly sparesUndos = true;
   readonly #keys = new KeyMap<TrackedKey>();
   /** A bit for the hash of each of those keys. Unlike the map, it fits into the processor's cache. */
   readonly #filter = new Int32Array(FILTER_BITS / 32);
@@ -148,12 +159,13 @@ export class UndoPlanner implements Recorder {
     return this.#keys.add(new TrackedKey(key));
   }
 
-  wantsBefore(database: number, key: string, store: StateMachine): boolean {
+  wantsBefore(database: number, key: string, _position: number, store: StateMachine): boolean {
     const known = this.#keys.get(database, key);
     return known === undefined || (this.#hasEarlierShards && known.firstSelected > store.writeNumber);
   }
 
-  record(write: Write, changes: readonly Change[], { writeNumber }: StateMachine, isSelected: boolean): void {
+  record(write: Write, changes: readonly Change[], store: StateMachine, isSelected: boolean): void {
+    const { writeNumber } = store;
     const isAtomic = changes.length > 1 || write.transactionId !== null;
     const group = isSelected && isAtomic && this.#keepsGroups ? this.#groupOf(write) : null;
     for (const change of changes) {
@@ -170,11 +182,18 @@ export class UndoPlanner implements Recorder {
         if (isMember) group.mergeInto((tracked.group ??= group));
       } else if (isMember)
         group.root.obstacle ??= { reason: 'transaction', other: { database, key }, isOtherSelected: false };
-      else if (known !== undefined && writeNumber > known.lastOther) {
-        known.lastOther = writeNumber;
-        known.otherWrite = { time: write.time, author: write.author, command: write.command };
-      }
+      else if (known !== undefined && isUndo(write) && actionOf(known, store, store.time, true) === 'none')
+        known.wasUndone = true;
+      else known?.addOther(write, writeNumber);
     }
+  }
+
+  recordOtherFlush(write: Write, database: number | null, { shard, writeNumber }: StateMachine): void {
+    this.#keys.forEach((tracked) => {
+      const isFlushed =
+        tracked.database === (database ?? tracked.database) && shard.owns(keySlot(tracked.key));
+      if (isFlushed) tracked.addOther(write, writeNumber);
+    });
   }
 
   #groupOf({ transactionId: id }: Write): Group {
@@ -191,18 +210,18 @@ export class UndoPlanner implements Recorder {
     const [{ shard }, now] = [store, this.#now];
     this.#hasEarlierShards = true;
     for (const id of shard.transactions.prepared.keys()) this.#unfinished.add(id);
-    for (const tracked of this.#keys) {
+    this.#keys.forEach((tracked) => {
       const { database, key, before } = tracked;
-      if (shard.state !== null && !shard.owns(keySlot(key))) continue;
+      if (shard.state !== null && !shard.owns(keySlot(key))) return;
       // During a migration, two archives can end with the slot. Only the earlier one has all changes so far.
       const version = store.version(key, now, database);
-      if (version > tracked.version) continue;
+      if (version > tracked.version) return;
       const current = store.find(key, now, database);
       tracked.version = version;
       tracked.checksum = streamChecksumOf(current);
-      tracked.action = actionOf(tracked, current, now);
+      tracked.action = actionOf(tracked, store, now, tracked.wasUndone);
       tracked.ownObstacle = leaseObstacle(before) ?? leaseObstacle(current ?? null);
-    }
+    });
   }
 
   /** `fits`: whether several keys can be written in one transaction. */
@@ -213,13 +232,17 @@ export class UndoPlanner implements Recorder {
     }
     const [groups, leftOut]: [KeyUndo[][], LeftOut[]] = [[], []];
     let unchanged = 0;
-    for (const [owner, keys] of Map.groupBy(this.#keys, (tracked) => tracked.group?.root ?? tracked)) {
-      if (keys.every(({ action }) => action === 'none')) {
-        unchanged += keys.length;
-        continue;
-      }
+    const all: TrackedKey[][] = [];
+    this.#keys.forEach((tracked) => {
+      const members = tracked.group?.root.members ?? [];
+      if (members.push(tracked) === 1) all.push(members);
+    });
+    for (const keys of all) {
+      const open = keys.filter(({ action, hasConflict }) => action !== 'none' || hasConflict);
+      unchanged += keys.length - open.length;
+      if (open.length === 0) continue;
       const blocked = keys.find(({ obstacle }) => obstacle !== null);
-      let shared = owner instanceof Group ? owner.obstacle : null;
+      let shared = keys[0]?.group?.root.obstacle ?? null;
       if (blocked !== undefined)
         shared = {
           reason: 'transaction',
@@ -227,26 +250,30 @@ export class UndoPlanner implements Recorder {
           isOtherSelected: true,
         };
       else if (keys.length > 1 && !fits(keys)) shared ??= { reason: 'tooLarge' };
-      if (shared === null) {
-        groups.push(keys);
-        unchanged += keys.filter(({ action }) => action === 'none').length;
-      } else
-        for (const { database, key, obstacle } of keys)
+      if (shared === null) groups.push(keys);
+      else
+        for (const { database, key, obstacle } of open)
           leftOut.push({ database, key, ...(obstacle ?? shared) });
     }
     return { groups, leftOut, unchanged, administrative: this.#administrative.size };
   }
 }
 
-function actionOf({ before, hasConflict }: TrackedKey, current: Entry | undefined, now: number): Action {
+/** `mayBeRebuilt`: whether an undo has written the value, which may have changed its encoding. */
+function actionOf(
+  { database, key, before }: TrackedKey,
+  store: StateMachine,
+  now: number,
+  mayBeRebuilt: boolean,
+): Action {
+  const current = store.find(key, now, database);
   const hasExpired = before !== null && isExpired(before, now);
   if (current === undefined) return before === null || hasExpired ? 'none' : 'restore';
   if (before === null || hasExpired) return hasExpired ? 'expire' : 'delete';
   const hasSameAttributes = before.expiresAt === current.expiresAt && before.lease === current.lease;
-  return hasSameAttributes && isSame(before.value, current.value, now, hasConflict) ? 'none' : 'revert';
+  return hasSameAttributes && isSame(before.value, current.value, now, mayBeRebuilt) ? 'none' : 'revert';
 }
 
-/** `mayBeRebuilt`: the other write may be an earlier undo, whose copy of the value has another encoding. */
 function isSame(one: Value, other: Value, now: number, mayBeRebuilt: boolean): boolean {
   if (isString(one) || isString(other))
     return isString(one) && isString(other) && textOf(one) === textOf(other);

@@ -13,8 +13,8 @@ import { type KeyCommands, keyCommandsOf, withFields } from '../transfer/backup/
 import type { Transaction } from '../transfer/cluster/session-writer.ts';
 import type { KeyUndo } from './undo-plan.ts';
 
-/** The HTTP API takes 10,000 commands, and a key needs two. */
-export const CROSS_SLOT_KEYS_MAX = 5000;
+/** The HTTP API takes 10,000 commands, and a key needs up to three. */
+const CROSS_SLOT_KEYS_MAX = 3333;
 const CROSS_SLOT_REQUESTS_MAX = 16;
 
 type Group = readonly KeyUndo[];
@@ -30,10 +30,15 @@ export interface UndoTarget {
   verify(): Promise<void>;
 }
 
+interface KeyWrite extends Pick<KeyCommands, 'staging'> {
+  /** The commands in the transaction, from the condition on. */
+  readonly commands: readonly Command[];
+}
+
 interface Step {
   readonly group: Group;
   readonly slot: number | null | 'several';
-  readonly writes: readonly (KeyCommands | null)[];
+  readonly writes: readonly KeyWrite[];
   readonly bytes: number;
 }
 
@@ -93,8 +98,7 @@ export class UndoWriter {
     const slots = new Set(group.map(({ key }) => (this.#target.bySlot ? keySlot(key) : null)));
     const writes = group.map(writeOf);
     let bytes = 0;
-    for (const [at, undo] of group.entries())
-      bytes += requestBytes(guardOf(undo)) + requestBytes(writes[at]?.final ?? []);
+    for (const { commands } of writes) for (const args of commands) bytes += requestBytes(args);
     return { group, slot: slots.size > 1 ? 'several' : ([...slots][0] ?? null), writes, bytes };
   }
 
@@ -141,7 +145,7 @@ export class UndoWriter {
     const group = lists[failed]?.[0]?.group ?? [];
     const remedy = group.length > 1 ? `; --separately writes its ${group.length} keys one by one` : '';
     throw new CliError(
-      `the transaction with ${quoted(group[0]?.key ?? '')} was rejected: ${errors[failed]?.text}${remedy}`,
+      `the transaction that starts with ${quoted(group[0]?.key ?? '')} was rejected: ${errors[failed]?.text}${remedy}`,
     );
   }
 
@@ -173,14 +177,14 @@ export class UndoWriter {
   }
 }
 
-function guardOf({ key, version, checksum }: KeyUndo): Command {
-  return [UNDO_COMMANDS.condition, key, String(version), String(checksum)];
-}
-
-function writeOf({ action, database, key, before }: KeyUndo): KeyCommands | null {
-  if (action === 'none') return null;
-  if (before === null || action === 'expire') return { staging: null, final: ['DEL', key] };
-  return keyCommandsOf({ database, key, image: before }, true);
+function writeOf({ action, database, key, before, version, checksum }: KeyUndo): KeyWrite {
+  const condition = [UNDO_COMMANDS.condition, key, String(version), String(checksum)];
+  if (action === 'none') return { staging: null, commands: [condition] };
+  if (before === null || action === 'expire') return { staging: null, commands: [condition, ['DEL', key]] };
+  // If a temporary key expired before its RENAME, only the rest of its transaction would be applied.
+  const { staging, final } = keyCommandsOf({ database, key, image: { ...before, expiresAt: 0 } }, true);
+  const expiry = before.expiresAt === 0 ? [] : [['PEXPIREAT', key, String(before.expiresAt)]];
+  return { staging, commands: [condition, final, ...expiry] };
 }
 
 function commandsOf(steps: readonly Step[], selectsDatabases: boolean): Command[] {
@@ -190,8 +194,7 @@ function commandsOf(steps: readonly Step[], selectsDatabases: boolean): Command[
     for (const [at, undo] of group.entries()) {
       if (selectsDatabases && undo.database !== selected) commands.push(['SELECT', String(undo.database)]);
       selected = undo.database;
-      commands.push(guardOf(undo));
-      if (writes[at]) commands.push(writes[at].final);
+      commands.push(...(writes[at]?.commands ?? []));
     }
   return commands;
 }

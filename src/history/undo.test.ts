@@ -193,7 +193,7 @@ test('a conflict blocks the transactions that share keys, but not a flush or a D
     ['2', '1', 'new', '0'],
     '0',
   ]);
-  expect(await undo(live, BAD, { keepsGroups: false })).toEqual(['d conflict', 'f conflict']);
+  expect(await undo(live, BAD, { keepsGroups: false })).toEqual(['a conflict', 'd conflict', 'f conflict']);
   expect(live.run('MGET', 'a', 'b', 'c')).toEqual(['0', '0', '0']);
 });
 
@@ -399,4 +399,62 @@ describe('with several shards', () => {
       expect(await reasons()).toEqual(['transaction', 'conflict']);
     });
   });
+});
+
+test.each([
+  [['DEL k']],
+  [['SELECT 1', 'SELECT 0', 'UNLINK k']],
+  [[['EVAL', "redis.call('DEL', 'k')", '0']]],
+  [['FLUSHALL']],
+])('a key stays deleted if another user has tried to delete it too: %j', async (commands) => {
+  const live = newStore();
+  live.as('good', 'SET k session');
+  live.as('good', 'RPUSH queue job');
+  live.as('bad', 'FLUSHDB');
+  live.as('good', 'SELECT 1', 'DEL queue', 'FLUSHDB');
+  live.as('good', 'LPOP queue');
+  live.as('good', ...commands);
+  expect(await undo(live)).toEqual(
+    commands[0] === 'FLUSHALL' ? ['k conflict', 'queue conflict'] : ['k conflict'],
+  );
+});
+
+test('an earlier undo is neither selected by its time, nor a conflict for the rest of its incident', async () => {
+  const live = newStore();
+  live.as('good', 'SET k old');
+  live.as('bad', 'SET k bad');
+  const since = ++live.now;
+  await undo(live);
+  expect((await plan(live, { since })).groups).toEqual([]);
+  live.as('bad', 'SET k worse');
+  expect(await undo(live)).toEqual([]);
+  expect(live.run('GET', 'k')).toBe('old');
+});
+
+test('an undo that starts inside a repaired incident does not bring its values back', async () => {
+  const live = newStore();
+  for (const value of ['bad', 'worse']) live.as('bad', `SET k ${value}`);
+  const since = live.now;
+  await undo(live);
+  expect(await undo(live, { ...BAD, since })).toEqual(['k conflict']);
+});
+
+test('a write that found its work done, or has the earlier value by chance, is a conflict', async () => {
+  const live = newStore();
+  live.as('good', 'SADD members alice', 'SET count 5', 'SADD typed a');
+  for (const line of ['SREM members alice', 'SADD vip carol', 'INCR count', 'SET typed bad'])
+    live.as('bad', line);
+  for (const line of ['SREM members alice', 'SADD vip carol', 'DECR count', 'SADD typed b'])
+    live.as('good', line);
+  expect(await undo(live)).toEqual(['count conflict', 'members conflict', 'vip conflict']);
+});
+
+test('a transaction stays whole if the earlier expiry time of a large value passes after the plan', async () => {
+  const live = newStore();
+  live.as('good', ['SET', 'large', 'x'.repeat(9 * 2 ** 20), 'PX', '1000'], 'SET k old');
+  live.as('bad', 'SET large bad', 'SET k bad');
+  const planned = await plan(live);
+  live.now += 2000;
+  expect(await planned.write()).toEqual([]);
+  expect(live.run('MGET', 'large', 'k')).toEqual([null, 'old']);
 });

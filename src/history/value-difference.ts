@@ -1,5 +1,6 @@
 /** Shows what a change has done to a value: the strings, or the elements of a collection that differ. */
 import { piecesOf } from '../formats/pieces.ts';
+import { copyOf } from '../store/base/latin1.ts';
 import { doubleText } from '../store/base/double.ts';
 import { Work } from '../store/json/limits.ts';
 import { printJson } from '../store/json/print.ts';
@@ -8,10 +9,12 @@ import type { Collection } from '../store/types/collection.ts';
 import { Hash } from '../store/types/hash.ts';
 import { JsonDocument } from '../store/types/json.ts';
 import { formatId } from '../store/types/stream-id.ts';
-import { isString, textOf, typeOf, type Value } from '../store/types/value.ts';
+import { isString, typeOf, type Value } from '../store/types/value.ts';
 
 /** A larger value is not compared, because each of its changes would take a pass over it. */
 export const COMPARED_BYTES_MAX: number = 256 * 1024;
+
+const SHOWN_BYTES_MAX: number = 16 * 1024;
 
 /** An element, a member and its score, a field and its value, or the id and the fields of a stream entry. */
 export type Element = readonly string[];
@@ -22,7 +25,7 @@ export interface ShownValue {
   readonly size: number | null;
   /** Unix time in ms, or 0. */
   readonly expiresAt: number;
-  /** A string or a JSON document, up to {@link COMPARED_BYTES_MAX}. */
+  /** The start of a string or a JSON document. */
   readonly text?: string;
   /** The elements that the other side of the change does not have. Missing if they were not compared. */
   readonly elements?: readonly Element[];
@@ -44,10 +47,15 @@ export function differenceOf(before: State | null, after: State | null): Differe
 function shown({ value, expiresAt }: State, own: Element[] | null, other: Element[] | null): ShownValue {
   const type = typeOf(value);
   if (isString(value))
-    return { type, size: value.length, expiresAt, text: textOf(value).slice(0, COMPARED_BYTES_MAX) };
+    return {
+      type,
+      size: value.length,
+      expiresAt,
+      text: copyOf(value.slice(0, Math.min(value.length, SHOWN_BYTES_MAX))),
+    };
   const facts = { type, size: sizeOf(value), expiresAt };
   if (value instanceof JsonDocument && value.bytes <= COMPARED_BYTES_MAX)
-    return { ...facts, text: printJson(value.root, new Work()) };
+    return { ...facts, text: copyOf(printJson(value.root, new Work()).slice(0, SHOWN_BYTES_MAX)) };
   return own === null || other === null ? facts : { ...facts, elements: without(own, other) };
 }
 

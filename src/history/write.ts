@@ -15,7 +15,7 @@ export interface Write {
   readonly time: number;
   /** `unknown`: the entry is older than `FORMAT_OF.authors`. */
   readonly author: Author | 'node' | 'unknown';
-  /** In upper case. `MULTI` stands for several calls. */
+  /** See {@link commandNameOf}. `MULTI` stands for several calls. */
   readonly command: string;
   /** For `MULTI`: the distinct commands of its writes. */
   readonly inside: readonly string[];
@@ -23,8 +23,14 @@ export interface Write {
   readonly transactionId: string | null;
 }
 
+/** The name of the client of `kvorum undo`. */
+export const UNDO_CLIENT = 'kvorum-undo';
 const TRANSACTION = 'MULTI';
 const NONE: readonly string[] = [];
+
+export function isUndo({ author }: Write): boolean {
+  return typeof author !== 'string' && author.client === UNDO_CLIENT;
+}
 
 export class WriteReader {
   readonly #store: StateMachine;
@@ -63,7 +69,7 @@ export class WriteReader {
   #single(author: Write['author'], name: string): Write {
     const last = this.#last;
     if (name === this.#lastName && author === last.author && this.#time === last.time) return last;
-    const command = name === this.#lastName ? last.command : name.toUpperCase();
+    const command = name === this.#lastName ? last.command : commandNameOf(name);
     this.#lastName = name;
     return (this.#last = { time: this.#time, author, command, inside: NONE, transactionId: null });
   }
@@ -89,13 +95,19 @@ export class WriteReader {
   }
 }
 
+/** Client libraries switch between EVAL and EVALSHA for the same script, so both are `EVAL`. */
+export function commandNameOf(typed: string): string {
+  const name = typed.toUpperCase();
+  return name === 'EVALSHA' ? 'EVAL' : name;
+}
+
 function changesData(args: Args): boolean {
   const command = loggedCommand(args, false);
   return command?.write === true && command.controlsTransaction !== true;
 }
 
 function commandsOf(calls: readonly Args[]): string[] {
-  return [...new Set(calls.map((args) => nameOf(args).toUpperCase()))];
+  return [...new Set(calls.map((args) => commandNameOf(nameOf(args))))];
 }
 
 function nameOf(args: Args): string {

@@ -13,10 +13,17 @@ export function unmetPrecondition(
   first: number,
 ): string | null {
   let database = first;
+  // Preconditions have no step limit, so a slow one must not run again when it is repeated.
+  let checked: Set<string> | undefined;
   try {
     for (const call of calls) {
       database = databaseAfter(call, database);
       if (call.command.precondition === undefined) continue;
+      if (call.command.needsTransaction === true) {
+        const id = `${database} ${call.command.name} ${JSON.stringify(call.args.slice(1))}`;
+        if (checked?.has(id) === true) continue;
+        (checked ??= new Set()).add(id);
+      }
       context.keyspace = context.databases.at(database);
       call.command.precondition(context, call.args);
     }

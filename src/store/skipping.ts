@@ -28,7 +28,7 @@ export type LoggedRequest = Extract<
  * Called before a request of an entry runs. Returns false to skip it, or `stop` to end the entry as if it had
  * no further operations.
  */
-export type RequestFilter = (position: number, request: LoggedRequest) => boolean | 'stop';
+export type RequestFilter = (position: number, request: LoggedRequest, database: number) => boolean | 'stop';
 
 interface Description {
   readonly command: string;

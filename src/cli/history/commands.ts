@@ -53,7 +53,7 @@ function withSelectors(command: Command): Command {
     new Option('--until <time>', 'up to and including this time (default: now)'),
     repeatable('--user <name>', 'by this user'),
     repeatable('--client <name>', 'by a client with this name'),
-    repeatable('--command <name>', 'by this command, such as FLUSHDB or EVALSHA'),
+    repeatable('--command <name>', 'by this command, such as FLUSHDB or EVAL'),
     repeatable('--key <key>', 'of this key'),
     repeatable('--prefix <text>', 'of the keys that start with this text'),
     new Option('--db <number>', 'in this database (default: all)'),

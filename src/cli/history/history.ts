@@ -49,7 +49,7 @@ export async function history(
   const lines = isSummary ? columns([SUMMARY_COLUMNS, ...rows.map(rowCells)]) : changes.flatMap(changeLines);
   if (omitted > 0)
     lines.push(
-      `${counted(omitted, isSummary ? 'later row' : 'later change')} not shown; select fewer, or raise --limit`,
+      `${counted(omitted, isSummary ? 'later row' : 'later change')} not shown; pass a later --since, or raise --limit`,
     );
   print(
     flags,
@@ -107,7 +107,7 @@ function valueText(value: ShownValue | null): string {
     .slice(0, SHOWN_ELEMENTS_MAX)
     .map((parts) => parts.slice(0, SHOWN_ELEMENTS_MAX).map(shortened).join(' '));
   if (elements.length > some.length) some.push('…');
-  return `${type}${size === null ? '' : ` of ${counted(size, 'element')}`}${expiry}${some.length === 0 ? '' : `, with ${some.join(', ')}`}`;
+  return `${type}${size === null ? '' : ` of ${counted(size, 'element')}`}${expiry}${some.length === 0 ? '' : `; differing: ${some.join(', ')}`}`;
 }
 
 function changeJson(change: ListedChange): object {

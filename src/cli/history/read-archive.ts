@@ -48,7 +48,9 @@ export async function readArchive(
     recorder,
   ).finally(() => progress?.end());
   if (coverage.hint !== '')
-    note(`warning: timestamps were ahead of the clocks${coverage.hint.replace('--until', '--since')}`);
+    note(
+      `warning: the times in the log were ahead of the nodes' clocks${coverage.hint.replace('--until', '--since')}`,
+    );
   requireKnownNames(options.selection, coverage);
   return coverage;
 }

@@ -1,11 +1,14 @@
 /** Turns the selector flags into a selection, and explains those that match nothing. */
 import { CliError } from '../../common/cli-error.ts';
+import { toText } from '../../common/text.ts';
 import { utf8Of } from '../../formats/text.ts';
 import type { Coverage } from '../../history/replay.ts';
 import type { Selection } from '../../history/selection.ts';
 import type { NameSelector } from '../../history/selector-matches.ts';
+import { commandNameOf } from '../../history/write.ts';
 import { AUTHOR_NAME_BYTES_MAX } from '../../store/author.ts';
 import { DATABASES_MAX } from '../../store/entry-format.ts';
+import { shellWord } from '../shell-word.ts';
 import type { SelectorFlags } from './flags.ts';
 import { shownName } from './text.ts';
 import { localTimeText, readTime } from './times.ts';
@@ -32,7 +35,7 @@ export function selectionOf(flags: SelectorFlags, now: number): Selection {
     until,
     users: user.map(logged),
     clients: client.map(logged),
-    commands: command.map((name) => name.toUpperCase()),
+    commands: command.map((words) => commandNameOf(words.split(' ')[0] ?? '')),
     keys: key.map(utf8Of),
     prefixes: prefix.map(utf8Of),
     database: db === undefined ? null : Number(db),
@@ -54,6 +57,10 @@ export function selectorWords(selection: Selection, { since, until }: Coverage):
   }).flatMap(([flag, values]) => values.flatMap((value) => [flag, value]));
 }
 
+export function commandLineOf(words: readonly string[]): string {
+  return words.map((word) => shellWord(toText(word))).join(' ');
+}
+
 export function rangeText({ since, until }: Coverage): string {
   return `from ${localTimeText(since)} to ${localTimeText(until)}`;
 }
@@ -70,7 +77,10 @@ export function requireKnownNames(selection: Selection, coverage: Coverage): voi
     const found = coverage.matches.names[selector];
     const missing = selection[selector].find((name) => !found.has(name));
     if (missing === undefined) continue;
-    const others = found.size === 0 ? '' : `; others do: ${Array.from(found, shownName).join(', ')}`;
+    const others =
+      found.size === 0
+        ? ''
+        : `; the ${selector} with writes include ${Array.from(found, shownName).join(', ')}`;
     throw new CliError(
       unknownAuthorsProblem(coverage) ??
         `${flag} ${shownName(missing)} matches no write ${rangeText(coverage)}${others}`,
@@ -81,5 +91,5 @@ export function requireKnownNames(selection: Selection, coverage: Coverage): voi
 export function nothingSelectedText(selection: Selection, coverage: Coverage): string {
   const hasWildcard = [...selection.keys, ...selection.prefixes].some((text) => /[*?]/.test(text));
   const hint = hasWildcard ? '; --key and --prefix have no wildcards' : '';
-  return `no change matches ${selectorWords(selection, coverage).map(shownName).join(' ')}${hint}`;
+  return `no change matches ${commandLineOf(selectorWords(selection, coverage))}${hint}`;
 }

@@ -10,7 +10,6 @@ test.each([
   ['1.5d', '2026-02-28T01:30:00.000Z'],
   ['14:02', '2026-03-01T13:02:00.000Z'],
   ['9:02:31.25', '2026-03-01T08:02:31.250Z'],
-  ['14:31', '2026-02-28T13:31:00.000Z'],
   ['2026-03-01T14:02:00+01:00', '2026-03-01T13:02:00.000Z'],
   [`${NOW}`, '2026-03-01T13:30:00.000Z'],
 ])('%s is read as %s in Berlin', (text, time) => {
@@ -33,4 +32,10 @@ test.each([
   vi.stubEnv('TZ', zone);
   expect(localTimeText(NOW + 7)).toBe(text);
   expect(readTime('--until', text, NOW)).toBe(NOW + 7);
+});
+
+test('a time of day that is yet to come is read as yesterday only within twelve hours', () => {
+  vi.stubEnv('TZ', 'UTC');
+  expect(() => readTime('--since', '14:02', NOW)).toThrow('--since: 14:02 is in the future');
+  expect(readTime('--since', '23:50', Date.parse('2026-03-01T00:10Z'))).toBe(Date.parse('2026-02-28T23:50Z'));
 });

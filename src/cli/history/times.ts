@@ -5,13 +5,17 @@ import { parseTimestamp } from '../backup/timestamp.ts';
 
 const TIME_OF_DAY = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:\.\d{1,3})?))?$/;
 const MS_PER_MINUTE = 60_000;
+const YESTERDAY_MS_MAX = 12 * 60 * MS_PER_MINUTE;
 
-/** Returns Unix time in ms. A time of day is local, and the last such time up to `now`. */
+/** Returns Unix time in ms. A time of day is local. It is yesterday's only shortly after midnight. */
 export function readTime(flag: string, text: string, now: number): number {
   const [, hours, minutes, seconds = '0'] = TIME_OF_DAY.exec(text.trim()) ?? [];
   const today = new Date(now);
   today.setHours(Number(hours), Number(minutes), 0, Math.round(1000 * Number(seconds)));
-  if (today.getTime() > now) today.setDate(today.getDate() - 1);
+  if (today.getTime() > now && now - today.setDate(today.getDate() - 1) > YESTERDAY_MS_MAX)
+    throw new CliError(
+      `${flag}: ${text} is in the future, as it is ${localTimeText(now)} here; for another day or time zone, use that form`,
+    );
   const time = [today.getTime(), now - parseDuration(text.trim()), parseTimestamp(text)].find(
     Number.isFinite,
   );

@@ -7,6 +7,7 @@ import { CliError } from '../../common/cli-error.ts';
 import { CommandError } from '../../files/errors.ts';
 import type { Command } from '../../formats/commands.ts';
 import type { UndoTarget } from '../../history/undo-writer.ts';
+import { UNDO_CLIENT } from '../../history/write.ts';
 import type { Credentials } from '../../resp-client/address.ts';
 import { accepted, infoOf, ReplyError } from '../../resp-client/replies.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
@@ -17,8 +18,6 @@ import { SessionWriter } from '../../transfer/cluster/session-writer.ts';
 import type { TargetFlags } from '../target/options.ts';
 import { apiTargetOf, type ClientTarget, clientTargetOf } from '../target/target.ts';
 
-/** Makes the writes of an undo recognizable in the history. */
-const CLIENT_NAME = 'kvorum-undo';
 const REQUEST_TIMEOUT_MS = 60_000;
 
 export class UndoCluster implements UndoTarget {
@@ -64,7 +63,7 @@ export class UndoCluster implements UndoTarget {
   /** Uses new connections, because the replay may have taken so long that idle ones were closed. */
   async beginWrites(auditWords: readonly string[], allowsEviction: boolean): Promise<void> {
     if (!allowsEviction) this.#evictions = await EvictionCheck.start(await this.#connect());
-    const link = await this.#connect({ clientName: CLIENT_NAME });
+    const link = await this.#connect({ clientName: UNDO_CLIENT });
     accepted('KVORUM.UNDO', (await link.ask([['KVORUM.UNDO', ...auditWords]]))[0]);
     this.#writer = await SessionWriter.open(link, this.bySlot);
   }
@@ -110,7 +109,7 @@ export class UndoCluster implements UndoTarget {
   }
 
   async #openHttp(): Promise<Requests> {
-    const settings = { ...(await apiTargetOf(this.#flags)), clientName: CLIENT_NAME };
+    const settings = { ...(await apiTargetOf(this.#flags)), clientName: UNDO_CLIENT };
     return new Requests(new Nodes(settings), 0, REQUEST_TIMEOUT_MS);
   }
 }

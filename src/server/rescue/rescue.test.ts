@@ -40,7 +40,7 @@ function start({ members = 3, snapshot = 1, commit = RECORD }): Rescue {
 test('a replay skips only the request that a committed skip record names', () => {
   const rescue = start({});
   const filter = rescue.filterFor(TARGET)!;
-  const runs = [0, 1, 2].map((at) => filter(at, { kind: 'command', once: null, args: ['INCR', 'a'] }));
+  const runs = [0, 1, 2].map((at) => filter(at, { kind: 'command', once: null, args: ['INCR', 'a'] }, 0));
   expect([rescue.applyLimit, runs]).toEqual([Infinity, [true, false, true]]);
 });
 

@@ -39,7 +39,7 @@ export function keyCommandsOf(
 ): KeyCommands {
   const dump = (): string => {
     const payload = dumpOf(value, 0);
-    if (payload === null) throw new CliError(`${quoted(key)} is too large for an import; use kvorum restore`);
+    if (payload === null) throw new CliError(`${quoted(key)} is too large to be copied; use kvorum restore`);
     return payload;
   };
   const isLarge = (isString(value) ? value.length : value.bytes) > LARGE_BYTES;

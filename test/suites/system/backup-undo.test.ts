@@ -1,5 +1,5 @@
 /** `kvorum history` and `kvorum undo` with real nodes. `src/history` has the tests of their rules. */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as fc from 'fast-check';
@@ -8,7 +8,7 @@ import { connect } from '../../../src/client/index.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import { archived, started } from '../../support/backups.ts';
 import { MAIN } from '../../support/build.ts';
-import { examplesOf } from '../../support/examples.ts';
+import { examplesOf, ROOT } from '../../support/examples.ts';
 import { type Cluster, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { kvorum, startKvorum, tryKvorum } from '../../support/processes.ts';
@@ -152,7 +152,10 @@ test('mistakes in the command line are named, and nothing is written', async () 
   for (const [args, error] of [
     [base, 'select the changes to undo'],
     [[...base, '--key', 'k'], 'without a terminal, pass --yes'],
-    [[...base, '--yes', '--user', 'bda'], /--user bda matches no write .*; others do: default, bad/],
+    [
+      [...base, '--yes', '--user', 'bda'],
+      /--user bda matches no write .*; the users with writes include default, bad/,
+    ],
     [[...base, '--yes', '--prefix', 'k*'], 'have no wildcards'],
     [[...base, '--yes', '--key', 'k', '--prefix', ''], '--prefix is empty'],
     [[...base, '--yes', '--since', '1h', '--until', '2h'], 'later than --until'],
@@ -164,6 +167,30 @@ test('mistakes in the command line are named, and nothing is written', async () 
     expect(await tryKvorum('undo', ...args)).toEqual({ code: 1, output: expect.stringMatching(error) });
   expect(await kvorum('undo', ...base, '--key', 'k', '--dry-run')).toContain('1 key would be undone');
   expect(await call(node, 'EXISTS', 'k')).toBe(1);
+});
+
+test('a user with the permissions of the guide can undo', async () => {
+  const { node, target } = await archivedCluster(1);
+  const rules = /`(~kvorum-import.+?)`/.exec(
+    readFileSync(join(ROOT, 'docs/operations/undo.md'), 'utf8'),
+  )![1]!;
+  await call(node, 'ACL', 'SETUSER', 'repair', 'on', '>secret', '~order:*', ...rules.split(' '));
+  await send(
+    node,
+    ...lines('SELECT 3', 'XADD order:events IDMP producer first * a 1', 'SET order:1 paid EX 600'),
+  );
+  await send(node, AS_BAD, ...lines('SELECT 3', 'FLUSHDB', 'SET order:2 bad'));
+  const result = await undo(
+    target,
+    `127.0.0.1:${node.port}`,
+    '--user',
+    'bad',
+    '--login',
+    'repair',
+    '--password',
+    'secret',
+  );
+  expect(result).toMatchObject({ restored: 2, deleted: 1, leftOut: [] });
 });
 
 test('writes have their authors at a follower, over HTTP, and when they have waited', async () => {
