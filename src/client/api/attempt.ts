@@ -6,20 +6,14 @@
 import { makesChoice, withChoice } from '../../common/deterministic.ts';
 import type { Value } from '../../common/value.ts';
 import { CommandError, StoreError } from '../../files/errors.ts';
-import type { Command, Condition } from '../backend.ts';
+import type { Condition } from '../backend.ts';
 import type { KeyedCommand } from '../command-keys.ts';
 import { typed } from '../errors.ts';
 import type { Session } from '../session.ts';
-
-interface Write {
-  readonly keys: readonly string[];
-  readonly args: Command;
-  /** For a plain set or delete: the new value of the key. */
-  readonly value?: string | null;
-}
+import { Dependencies, elementsOf, knownReply, stateAfter, type Write } from './dependencies.ts';
 
 /** A write that needs no reply, or a command whose caller waits for one. */
-type Step = Write | (KeyedCommand & { readonly reply: PromiseWithResolvers<Value> });
+type Step = Write | (KeyedCommand & Write & { readonly reply: PromiseWithResolvers<Value> });
 
 /** What a transaction and its nested ones have read from the backend. */
 export class Reads {
@@ -76,14 +70,15 @@ export class Attempt {
   /** Resolves to the reply, with byte strings. */
   async run(command: KeyedCommand): Promise<Value> {
     this.check();
-    if (command.name === 'get' && command.args.length === 2 && this.#draining === undefined) {
-      const value = this.#lastWrites.get(command.keys[0] ?? '')?.value;
-      if (value !== undefined) return value;
-    }
-    const reply = Promise.withResolvers<Value>();
-    this.#queue.push({ ...command, reply });
-    this.#draining ??= this.#drain();
-    return reply.promise;
+    const { name, args, keys } = command;
+    const step = { ...command, elements: elementsOf(name, args), reply: Promise.withResolvers<Value>() };
+    const last = this.#draining === undefined ? this.#lastWrites.get(keys[0] ?? '') : undefined;
+    const known = last && knownReply(name, args, last);
+    if (known === undefined) {
+      this.#queue.push(step);
+      this.#draining ??= this.#drain();
+    } else this.#settle(step, known);
+    return step.reply.promise;
   }
 
   /** Makes the commit wait for the promise. `isFatal`: whether its rejection fails the transaction. */
@@ -144,26 +139,29 @@ export class Attempt {
     this.#draining = undefined;
   }
 
-  #settle({ name, args, keys, isWrite, reply }: Extract<Step, KeyedCommand>, value: Value): void {
+  #settle({ name, args, keys, isWrite, elements, reply }: Extract<Step, KeyedCommand>, value: Value): void {
     if (value instanceof CommandError) return reply.reject(typed(value));
     const strings = (): string[] => [value].flat().filter((each) => typeof each === 'string');
-    if (isWrite) this.#record({ keys, args: makesChoice(name) ? withChoice(name, args, strings()) : args });
+    if (isWrite) {
+      const recorded = makesChoice(name) ? withChoice(name, args, strings()) : args;
+      this.#record({ keys, args: recorded, elements, ...stateAfter(name, value) });
+    }
     reply.resolve(value);
   }
 
   async #preview(steps: readonly Step[]): Promise<ReadonlyMap<Step, Value>> {
     if (!steps.some((step) => 'reply' in step)) return new Map();
     const { reads } = this;
-    const keys = new Set<string>();
+    const dependencies = new Dependencies();
     const needed: Step[] = [];
-    for (const step of [...this.#visibleWrites(), ...steps].toReversed()) {
-      if (!('reply' in step) && !step.keys.some((key) => keys.has(key))) continue;
-      for (const key of step.keys) keys.add(key);
+    for (const step of (this.#visibleWrites() as Step[]).concat(steps).toReversed()) {
+      if (!('reply' in step) && !dependencies.isChangedBy(step)) continue;
+      dependencies.add(step);
       needed.push(step);
     }
     needed.reverse();
-    for (const key of keys) this.#readKeys.add(key);
-    const versionsOf = Array.from(keys);
+    const versionsOf = Array.from(dependencies.keys.keys());
+    for (const key of versionsOf) this.#readKeys.add(key);
     reads.requests++;
     const result = await this.session.transaction({
       mode: needed.every((step) => 'reply' in step && !step.isWrite) ? 'read' : 'preview',

@@ -161,8 +161,12 @@ async function conclude(
   const guard = hasSucceeded ? options.guard : undefined;
   // One request reads a consistent state. After several, even an exception may be due to a concurrent write.
   if (reads.requests <= 1 && guard === undefined) return true;
-  const validation = session.transaction({ ...options, guard, mode: 'read', conditions, commands: [] });
-  return (await (hasSucceeded ? validation : validation.catch(() => undefined))) !== null;
+  // A cluster would check conditions in the log.
+  const versionsOf = Array.from(reads.versions.keys());
+  const validation = session
+    .transaction({ ...options, guard, mode: 'read', versionsOf, commands: [] })
+    .then((result) => versionsOf.every((key, at) => reads.versions.get(key) === result?.versions[at]));
+  return hasSucceeded ? validation : validation.catch(() => true);
 }
 
 async function runNested<T>(parent: Attempt, run: Run<T>): Promise<T> {
