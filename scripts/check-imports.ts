@@ -54,6 +54,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   server: {
     imports: ['raft', 'store', 'formats', 'memory', 'wal', 'transport', 'files', 'backup'],
     typesOf: [],
+    modules: ['common/frame.ts'],
   },
   files: { imports: ['store', 'time', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
   common: { imports: ['time'], typesOf: [], modules: ['files/errors.ts'] },

@@ -69,7 +69,7 @@ describe('retries', () => {
   test('all attempts of a write have one idempotency key', async () => {
     const { kv, keys } = await connectTo(['break', [504, 'UNKNOWN'], [503, 'CLUSTERDOWN'], [200, '']]);
     expect(await kv.counter('n').add()).toBe(1);
-    expect(keys).toEqual(Array(4).fill(expect.stringMatching(String(keys[0]))));
+    expect(keys).toEqual([keys[0], ...Array(3).fill(`${String(keys[0])}.0`)]);
   });
 
   test.each<[number, string]>([

@@ -20,7 +20,7 @@ import {
   type ViewOptions,
 } from '../../common/scope.ts';
 import { showAs } from '../../common/shown.ts';
-import { type Bytes, toBuffer, toStored, toText } from '../../common/text.ts';
+import { type Bytes, toStored, toText } from '../../common/text.ts';
 import type { Argument, Value } from '../../common/value.ts';
 import { type Change, decoded, storedTarget, type Target, type WatchOptions } from '../../common/watch.ts';
 import { StoreError } from '../../files/errors.ts';
@@ -90,8 +90,8 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Resolves to the bytes of a string; `undefined` if the key does not exist. */
   async getBuffer(key: Bytes): Promise<Buffer | undefined> {
-    const value = await this.#session.command(['GET', this.#key(key)]);
-    return typeof value === 'string' ? toBuffer(value) : undefined;
+    const value = await this.#session.command(['GET', this.#key(key)], { strings: true });
+    return (value as Buffer | null) ?? undefined;
   }
 
   /** Resolves to whether the key exists, with a value of any type. */

@@ -14,6 +14,16 @@ import { realClock } from '../../time/real-clock.ts';
 /** After a response without the outcome, the other attempts get at most this long, whatever the timeout. */
 const OUTCOME_WAIT_MS_MAX = 30_000;
 
+const ignore = (): void => {};
+
+/** An attempt that was started elsewhere. */
+export interface Attempt {
+  /** Rejects like `Nodes.send`. */
+  readonly response: Promise<HttpResponse>;
+  /** Makes `response` settle. */
+  abort(): void;
+}
+
 export class Attempts {
   /** Whether an attempt without a response may have run the write. */
   hasUnknownOutcome = false;
@@ -37,9 +47,16 @@ export class Attempts {
   }
 
   /** Starts no attempt after the time `until`, and leaves none in flight. */
-  async run(until: number, signal: AbortSignal | undefined): Promise<HttpResponse> {
+  async run(until: number, signal: AbortSignal | undefined, first?: Attempt): Promise<HttpResponse> {
     const end = this.#end;
     const unlisten = onAbort(signal, () => end.abort());
+    if (first !== undefined) {
+      this.#hasBeenSilent = true;
+      onAbort(end.signal, () => first.abort());
+      this.#follow(first.response, ignore, ignore);
+      // If it has a response already, no further attempt is made.
+      await Promise.resolve();
+    }
     let failure: unknown;
     try {
       await retry(realClock, until, end.signal, () => this.#attempt(until));
@@ -69,23 +86,26 @@ export class Attempts {
         this.#silentMs *= 2;
         reject(silence);
       };
-      const sent: Promise<void> = this.#nodes
-        .send(this.#request, leftMs, this.#end.signal, 0, { afterMs: this.#silentMs, notify })
-        .then(
-          (response) => {
-            this.#inFlight.delete(sent);
-            this.#accept(response);
-            resolve();
-          },
-          (error: Error) => {
-            this.#inFlight.delete(sent);
-            this.hasUnknownOutcome ||= this.#isWrite && hasCode(error, 'UNKNOWN');
-            if (error instanceof ResponseFailure) this.#statedFailure = error;
-            reject(error);
-          },
-        );
-      this.#inFlight.add(sent);
+      const listener = { afterMs: this.#silentMs, notify };
+      this.#follow(this.#nodes.send(this.#request, leftMs, this.#end.signal, 0, listener), resolve, reject);
     });
+  }
+
+  #follow(attempt: Promise<HttpResponse>, onResponse: () => void, onFailure: (error: Error) => void): void {
+    const sent: Promise<void> = attempt.then(
+      (response) => {
+        this.#inFlight.delete(sent);
+        this.#accept(response);
+        onResponse();
+      },
+      (error: Error) => {
+        this.#inFlight.delete(sent);
+        this.hasUnknownOutcome ||= this.#isWrite && hasCode(error, 'UNKNOWN');
+        if (error instanceof ResponseFailure) this.#statedFailure = error;
+        onFailure(error);
+      },
+    );
+    this.#inFlight.add(sent);
   }
 
   #accept(response: HttpResponse): void {

@@ -2,7 +2,8 @@
  * The backend for a cluster, over its HTTP API.
  *
  * ```
- * commands, transactions, listing ─▶ attempts.ts (retries) ─┐
+ * commands ─▶ shared-requests.ts (first attempt) ───────────┐
+ * retries, transactions, listing ─▶ attempts.ts ────────────┤
  * lease-service.ts (single attempts) ───────────────────────┼─▶ nodes.ts (failover) ─▶ http.ts
  * events.ts ─▶ ../watch.ts (resumes) ───────────────────────┘
  * ```
@@ -21,7 +22,6 @@ import type {
   WatchEvent,
   WatchRequest,
 } from '../backend.ts';
-import { mayWrite } from '../command-keys.ts';
 import type { LeaseService } from '../coordination/service.ts';
 import { typed, hasCode, replyCodeOf, UNREACHABLE_ADVICE } from '../errors.ts';
 import { watchEvents } from './events.ts';
@@ -29,7 +29,8 @@ import type { ClusterOptions } from './http.ts';
 import { HttpLeaseService } from './lease-service.ts';
 import { Nodes } from './nodes.ts';
 import { PROBLEMS, Requests, unknownOutcome } from './requests.ts';
-import { fromJson, type JsonBytes, type JsonReply, percentEncoded, toJson, valueOf } from './wire.ts';
+import { SharedRequests } from './shared-requests.ts';
+import { fromJson, type JsonBytes, type JsonReply, nameOf, percentEncoded, toJson, valueOf } from './wire.ts';
 import { realClock } from '../../time/real-clock.ts';
 
 const PAGE_KEYS = 1000;
@@ -82,22 +83,18 @@ function withAdvice(error: unknown, nodes: Nodes): unknown {
 class ClusterBackend implements Backend {
   readonly leases: LeaseService;
   readonly #requests: Requests;
+  readonly #shared: SharedRequests;
   readonly #settings: ClusterSettings;
 
   constructor(requests: Requests, settings: ClusterSettings) {
     this.#requests = requests;
+    this.#shared = new SharedRequests(requests);
     this.#settings = settings;
     this.leases = new HttpLeaseService(requests);
   }
 
-  async command(args: Command, { strings = 'stored', signal }: RequestOptions = {}): Promise<Value> {
-    const name = nameOf(args);
-    const body = await this.#requests.run(this.#requests.command(args), {
-      name,
-      isWrite: mayWrite(args),
-      signal,
-    });
-    return valueOf((body as { result: JsonReply }).result, name, strings);
+  command(args: Command, options: RequestOptions = {}): Promise<Value> {
+    return this.#shared.command(args, options);
   }
 
   async transaction(request: TransactionRequest): Promise<TransactionResult | null> {
@@ -199,8 +196,4 @@ class ClusterBackend implements Backend {
   async close(): Promise<void> {
     this.#requests.nodes.close();
   }
-}
-
-function nameOf([name = '']: Command): string {
-  return name.slice(0, 64).toLowerCase();
 }

@@ -3,6 +3,7 @@
  * client's CPU time for a small request, and undici stalls under a test framework's fake timers.
  */
 import type { Socket } from 'node:net';
+import { FRAME_TYPE, type FrameReader } from '../../common/frame.ts';
 import { StoreError } from '../../files/errors.ts';
 import { onAbort } from '../signals.ts';
 import { ResponseParser } from './response-parser.ts';
@@ -33,6 +34,8 @@ export interface HttpRequest {
   readonly body?: string | Buffer | undefined;
   /** Whether the process may exit while the request is in flight. */
   readonly isBackground?: boolean;
+  /** Receives a body of frames while it arrives. */
+  readonly frames?: FrameReader;
 }
 
 export interface HttpResponse {
@@ -43,6 +46,8 @@ export interface HttpResponse {
   readonly time?: number | undefined;
   /** Undefined unless the body is JSON. */
   readonly json: unknown;
+  /** Whether the body has gone to the request's `frames`. */
+  readonly hasFrames?: boolean;
   /** The target of a redirect. */
   readonly location: string | undefined;
 }
@@ -109,8 +114,11 @@ export class Endpoint {
       /** Null: the end of the connection completes the response. */
       const onData = (data: Buffer | null): void => {
         try {
-          if (data !== null && !parser.push(data)) return void (progressAt = realClock.now());
-          resolve(responseOf(parser));
+          const isComplete = data === null || parser.push(data);
+          const frames = parser.headers.get('content-type') === FRAME_TYPE ? request.frames : undefined;
+          if (frames !== undefined) for (const chunk of parser.takeChunks()) frames.push(chunk);
+          if (!isComplete) return void (progressAt = realClock.now());
+          resolve(responseOf(parser, frames !== undefined));
         } catch (error) {
           return fail(error as Error);
         }
@@ -233,7 +241,7 @@ function linesOf(headers: Readonly<Record<string, string>>): string {
   return lines;
 }
 
-function responseOf(parser: ResponseParser): HttpResponse {
+function responseOf(parser: ResponseParser, hasFrames: boolean): HttpResponse {
   const { status, headers } = parser;
   const isJson = headers.get('content-type')?.includes('json') === true;
   let json: unknown;
@@ -249,6 +257,7 @@ function responseOf(parser: ResponseParser): HttpResponse {
     time: time > 0 ? time : undefined,
     isReplayed: headers.get('idempotency-replayed') === 'true',
     json,
+    hasFrames,
     location: headers.get('location'),
   };
 }

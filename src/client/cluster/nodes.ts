@@ -16,7 +16,7 @@ import { failureOf, ResponseFailure } from './responses.ts';
 import { realClock } from '../../time/real-clock.ts';
 
 /** Further requests wait in the client. Renewals and waits for locks are not counted. */
-const REQUESTS_IN_FLIGHT_MAX = 64;
+export const REQUESTS_IN_FLIGHT_MAX = 64;
 const PROBE_TIMEOUT_MS = 1000;
 /** While requests succeed, the leader is looked for this often, and this soon after a failure. */
 const PROBE_INTERVAL_MS = 10_000;

@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { StoreError } from '../../files/errors.ts';
 import type { Command } from '../backend.ts';
 import { isTransient } from '../errors.ts';
-import { Attempts, isOutcome, isReplyLost, isSinceRejected } from './attempts.ts';
+import { type Attempt, Attempts, isOutcome, isReplyLost, isSinceRejected } from './attempts.ts';
 import type { HttpRequest, HttpResponse } from './http.ts';
 import type { Nodes } from './nodes.ts';
 import { bodyOf, problemOf } from './responses.ts';
@@ -24,6 +24,15 @@ const FLUSHES: ReadonlySet<string> = new Set(['flushdb', 'flushall']);
 export const PROBLEMS = { accept: 'application/json, application/problem+json' } as const;
 const JSON_HEADERS = { ...PROBLEMS, 'content-type': 'application/json', 'kvorum-replies': 'typed' };
 
+/** An attempt that was made as part of a shared request. It may still be in flight. */
+export interface FirstAttempt extends Attempt {
+  /** Its values of `Idempotency-Key` and `Idempotency-Since`. */
+  readonly key: string;
+  readonly since: string;
+  /** The part of the timeout that it has used. */
+  readonly spentMs: number;
+}
+
 export interface RetryOptions {
   /** Names the request in errors. */
   readonly name: string;
@@ -31,6 +40,7 @@ export interface RetryOptions {
   readonly signal?: AbortSignal | undefined;
   /** Whether one attempt may take all of the timeout. */
   readonly isSlow?: boolean;
+  readonly first?: FirstAttempt | undefined;
 }
 
 export class Requests {
@@ -47,6 +57,15 @@ export class Requests {
     this.#database = database;
     this.timeoutMs = timeoutMs;
     this.attemptMs = Math.min(ATTEMPT_SHARE * timeoutMs, FIRST_ATTEMPT_MS_MAX);
+  }
+
+  /** The `Idempotency-Since` for a write that starts now. */
+  get since(): string {
+    return String(Math.round(realClock.now() + this.#timeOffsetMs));
+  }
+
+  noteTime({ time }: HttpResponse): void {
+    if (time !== undefined) this.#timeOffsetMs = time - realClock.now();
   }
 
   /** Returns the path with the database and the other parameters, which must be encoded. */
@@ -79,17 +98,17 @@ export class Requests {
   }
 
   /** Resolves to the body of the response. */
-  async run(given: HttpRequest, { name, isWrite, signal, isSlow }: RetryOptions): Promise<unknown> {
+  async run(given: HttpRequest, { name, isWrite, signal, isSlow, first }: RetryOptions): Promise<unknown> {
     const { nodes, timeoutMs } = this;
-    const key = isWrite ? randomUUID() : null;
+    const key = isWrite ? (first?.key ?? randomUUID()) : null;
     let hasUnknownOutcome = false;
     const send = async (until: number): Promise<HttpResponse> => {
-      for (;;) {
-        const request = key === null ? given : this.#idempotent(given, key);
+      for (let started = first; ; started = undefined) {
+        const request = key === null ? given : idempotent(given, key, started?.since ?? this.since);
         const attempts = new Attempts(nodes, request, isWrite, isSlow === true ? timeoutMs : this.attemptMs);
         try {
-          const response = await attempts.run(until, signal);
-          if (response.time !== undefined) this.#timeOffsetMs = response.time - realClock.now();
+          const response = await attempts.run(until - (first?.spentMs ?? 0), signal, started);
+          this.noteTime(response);
           const canRestart = isWrite && !attempts.hasUnknownOutcome && response.time !== undefined;
           if (!canRestart || !isSinceRejected(response)) return response;
           hasUnknownOutcome = FLUSHES.has(name);
@@ -116,14 +135,6 @@ export class Requests {
     return bodyOf(response, name);
   }
 
-  #idempotent(request: HttpRequest, key: string): HttpRequest {
-    const since = String(Math.round(realClock.now() + this.#timeOffsetMs));
-    return {
-      ...request,
-      headers: { ...request.headers, 'idempotency-key': key, 'idempotency-since': since },
-    };
-  }
-
   /**
    * Passes the deadline to `work`. Time in the client's own queue counts only while the cluster is failing.
    */
@@ -134,6 +145,10 @@ export class Requests {
       work(Math.max(queuedAt, nodes.failingSince ?? realClock.now()) + timeoutMs),
     );
   }
+}
+
+function idempotent(request: HttpRequest, key: string, since: string): HttpRequest {
+  return { ...request, headers: { ...request.headers, 'idempotency-key': key, 'idempotency-since': since } };
 }
 
 export function unknownOutcome(name: string, why: string, cause?: unknown): StoreError {

@@ -20,7 +20,12 @@ export class ResponseParser {
 
   /** Returns the part of the body that has arrived since the last call. */
   takeBody(): Buffer {
-    return Buffer.concat(this.#body.splice(0));
+    return Buffer.concat(this.takeChunks());
+  }
+
+  /** Like `takeBody`, but copies nothing. */
+  takeChunks(): Buffer[] {
+    return this.#body.splice(0);
   }
 
   /** Whether the end of the connection would complete the response. */

@@ -38,6 +38,7 @@ export class ResponseFailure extends StoreError {
 /** Returns null if any other node would give the same response. */
 export function failureOf(host: string, response: HttpResponse): ResponseFailure | null {
   const { status, json, isReplayed, location } = response;
+  if (response.hasFrames === true) return null;
   if (status < 300 && isRecord(json) && RESULT_FIELDS.some((field) => field in json)) return null;
   if (isReplayed || status === BODY_TOO_LARGE || URL_TOO_LONG.has(status)) return null;
   const isDown = status >= 500 || TEMPORARY.has(status);

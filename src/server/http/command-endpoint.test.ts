@@ -7,6 +7,9 @@ import type { CommandTarget } from './admission.ts';
 import { addErrorHandlers } from './errors.ts';
 import { addJsonParser } from './json-body.ts';
 import { addCommandEndpoint } from './command-endpoint.ts';
+import { countRequests } from './memory.ts';
+import { LimitLog } from '../activity/limit-log.ts';
+import { systemClock } from '../clock.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { NOT_LEADER, replied } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
@@ -29,12 +32,16 @@ function start(password: string | null = null): void {
   addJsonParser(app);
   users = new Users(password, catalogue);
   users.attach(engine);
-  addCommandEndpoint(app, {
-    users,
-    maxRequestBytes: 1000,
-    target: () => target,
-    waiting: () => 'founding: waiting for n2',
-  });
+  addCommandEndpoint(
+    app,
+    {
+      users,
+      maxRequestBytes: 1000,
+      target: () => target,
+      waiting: () => 'founding: waiting for n2',
+    },
+    countRequests(app, new ClientMemory(), new LimitLog(systemClock, app.log)),
+  );
 }
 
 beforeEach(() => {

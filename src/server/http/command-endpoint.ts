@@ -1,7 +1,7 @@
 /**
  * `POST /v1/command`: runs one command over HTTP, on any node. The body is a JSON array, the command and its
  * arguments: strings, numbers, or `{"base64": "…"}` for bytes that are not text. The response is `{"result":
- * …}`.
+ * …}`. With another content type, it takes the shared requests of `connect()`: see `shared-request.ts`.
  *
  * A page of another site can't send such requests for its visitor: a browser sends a CORS preflight before it
  * posts JSON to another site, and a node never approves it.
@@ -25,16 +25,23 @@ import { HttpError } from './errors.ts';
 import { bytesFrom } from './json-bytes.ts';
 import type { Json } from '../json/json-reply.ts';
 import { addTimeHeader, idempotencyKeyOf } from './idempotency.ts';
+import type { ClientOf } from './memory.ts';
+import { addFrameParser, SharedCommands, SharedResponse } from './shared-request.ts';
 import { replyFor, resultOf, show, submitCommand } from './submission.ts';
 
 const NO_ARGUMENTS =
   'the body must be a JSON array: the command and its arguments, each a string, a number or {"base64": "…"}';
 
-export function addCommandEndpoint(app: FastifyInstance, options: UserRouteOptions): void {
+export function addCommandEndpoint(
+  app: FastifyInstance,
+  options: UserRouteOptions,
+  clientOf: ClientOf,
+): void {
   options.users.denialLogger.logTo(app.log);
   void app.register((scope, _options, done) => {
     scope.removeContentTypeParser(['text/plain']);
     scope.addHook('onRequest', rejectUnauthenticated(options));
+    addFrameParser(scope);
     addTimeHeader(scope, options);
     const config = {
       ownGuard: true,
@@ -44,6 +51,10 @@ export function addCommandEndpoint(app: FastifyInstance, options: UserRouteOptio
     const route = { bodyLimit: options.maxRequestBytes, config };
     scope.post('/v1/command', route, async (request, reply) => {
       const { body } = request;
+      if (body instanceof SharedCommands)
+        return serveInEngine(options, request, reply, 'lease', (caller) =>
+          new SharedResponse(caller, clientOf).serve(body),
+        );
       if (!Array.isArray(body) || body.length === 0) throw new HttpError(400, 'ERR', NO_ARGUMENTS);
       const args = body.map((item) => bytesFrom(item, NO_ARGUMENTS));
       idempotencyKeyOf(request);

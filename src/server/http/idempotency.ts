@@ -1,7 +1,7 @@
 /** The headers of idempotent writes. The store's `exactly-once.ts` explains the protocol. */
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { KEY_BYTES_MAX } from '../../store/replicated/exactly-once.ts';
-import type { UserRouteOptions } from './admission.ts';
+import type { CommandTarget, UserRouteOptions } from './admission.ts';
 import { HttpError } from './errors.ts';
 
 export const TIME_HEADER = 'kvorum-time';
@@ -40,8 +40,11 @@ export function addTimeHeader(scope: FastifyInstance, { target }: UserRouteOptio
   scope.addHook('onSend', (_request, reply, _payload, next) => {
     const engine = target()?.engine;
     // A `HORIZON` error already has the time of the shard that rejected the write.
-    if (engine !== undefined && !reply.hasHeader(TIME_HEADER))
-      reply.header(TIME_HEADER, engine.store.once.sinceAt(engine.now()));
+    if (engine !== undefined && !reply.hasHeader(TIME_HEADER)) setTimeHeader(reply, engine);
     next();
   });
+}
+
+export function setTimeHeader(reply: FastifyReply, engine: CommandTarget['engine']): void {
+  reply.header(TIME_HEADER, engine.store.once.sinceAt(engine.now()));
 }

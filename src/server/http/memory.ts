@@ -18,7 +18,7 @@ import type { LimitLog } from '../activity/limit-log.ts';
 import { remoteAddressOf } from '../sockets/remote-address.ts';
 
 /** Shorter requests and responses are not counted. */
-const LONG_BYTES: number = 16 * 1024;
+export const LONG_BYTES: number = 16 * 1024;
 /** Bodies below this share of the budget do not wait for their turn. */
 const SMALL_UPLOAD_SHARE = 1 / 64;
 /** Waiting bodies are read when no upload has ended for this long, so that slow ones cannot lock them out. */

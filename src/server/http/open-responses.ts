@@ -1,6 +1,7 @@
 /** Tracks the HTTP responses that a node has to complete before it stops. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyInstance, FastifyReply } from 'fastify';
+import { FRAME_TYPE } from '../../common/frame.ts';
 import { REJECTION_HEADER } from '../../transport/identity.ts';
 import { systemClock } from '../clock.ts';
 import { drain } from '../sockets/drain.ts';
@@ -71,8 +72,10 @@ function reject(reply: FastifyReply): void {
   fail(reply, 503, 'CLUSTERDOWN', 'the node is shutting down; use another node');
 }
 
-function isRunningWrite({ req, headersSent }: ServerResponse): boolean {
-  return !headersSent && req.complete && mayPublish(req);
+/** A shared request sends its first replies while other commands still run. */
+function isRunningWrite({ req, headersSent, writableEnded }: ServerResponse): boolean {
+  const isAnswered = req.headers['content-type'] === FRAME_TYPE ? writableEnded : headersSent;
+  return !isAnswered && req.complete && mayPublish(req);
 }
 
 function mayPublish({ method, url = '' }: IncomingMessage): boolean {

@@ -39,6 +39,8 @@ let bytesOfTurn = 0;
 /** Builds one reply as a JSON value. */
 export class JsonReply extends TreeReply<Json> {
   isTyped = false;
+  /** If set, it receives the bulk strings, and the reply has `{"bytes": length}` in their place. */
+  strings: string[] | null = null;
   /** Set for a read that can run again. It lowers the limit that the long replies of this turn share. */
   limit: Pick<ReplyLimit, 'bytesMax'> | null = null;
   #result: Json | undefined;
@@ -107,7 +109,11 @@ export class JsonReply extends TreeReply<Json> {
 
   bulk(value: string | null): void {
     if (value === null) this.add(null);
-    else if (this.#reserve(value)) this.add(jsonText(value));
+    else if (this.strings !== null) {
+      this.#count(value.length);
+      if (!this.#tooLong) this.strings.push(value);
+      this.add({ bytes: value.length });
+    } else if (this.#reserve(value)) this.add(jsonText(value));
   }
 
   override double(value: number): void {

@@ -63,10 +63,8 @@ export async function listenToHttp(
   trackClientWaits(parts.http, parts.interruptions);
   limitConnections(parts.http, connectionsMax, parts.clientMemory, parts.limits);
   deferDuringBursts(parts.http, parts.bursts);
-  const longResponses = new LongResponses(
-    countRequests(parts.http, parts.clientMemory, parts.limits),
-    parts.clientMemory.max,
-  );
+  const clientOf = countRequests(parts.http, parts.clientMemory, parts.limits);
+  const longResponses = new LongResponses(clientOf, parts.clientMemory.max);
   addHttpRules(parts.http);
   parts.openResponses.track(parts.http);
   const tls = parts.tls;
@@ -79,7 +77,7 @@ export async function listenToHttp(
   addOpenApi(parts.http);
   servePeers(parts, transport);
   const forUsers = { users: parts.users, maxRequestBytes, tls, target, waiting };
-  addCommandEndpoint(parts.http, forUsers);
+  addCommandEndpoint(parts.http, forUsers, clientOf);
   const api = new Api(parts.http, forUsers, longResponses, parts.clientMemory, connectionsMax);
   addRoutes(
     parts.http,

@@ -128,6 +128,35 @@ test.each(['SIGSTOP', 'SIGKILL'] as const)(
   },
 );
 
+test.for([
+  ['SIGKILL', 'leader'],
+  ['SIGSTOP', 'leader'],
+  ['SIGKILL', 'follower'],
+] as const)('writes that share requests run exactly once through %s of the %s', async ([signal, role]) => {
+  const cluster = await startProcessCluster(3);
+  const [leader, followers] = [await cluster.leader(), await cluster.followers()];
+  await using kv = await connect((role === 'leader' ? cluster.nodes : followers).map(urlOf), {
+    timeout: 60_000,
+  });
+  const victim = role === 'leader' ? leader : followers[0]!;
+  const replies: number[] = [];
+  let endAt = Infinity;
+  const callers = Array.from({ length: 200 }, async () => {
+    while (replies.length < endAt) {
+      const count = await kv.counter('n').add();
+      replies.push(count);
+      expect(await kv.counter('n').get()).toBeGreaterThanOrEqual(count);
+    }
+  });
+  await expect.poll(() => replies.length, { timeout: 30_000 }).toBeGreaterThan(1000);
+  if (signal === 'SIGKILL') await cluster.kill(victim, signal);
+  else victim.process!.kill(signal);
+  endAt = replies.length + 2000;
+  await Promise.all(callers).finally(() => victim.process?.kill('SIGCONT'));
+  expect(replies.toSorted((a, b) => a - b)).toEqual(replies.map((_, at) => at + 1));
+  expect(await kv.counter('n').get()).toBe(replies.length);
+});
+
 test.runIf(hasTool('openssl'))(
   'connects with TLS and a client certificate, and only to a trusted node',
   async () => {

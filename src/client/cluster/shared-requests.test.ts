@@ -1,0 +1,214 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { buffer } from 'node:stream/consumers';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { folder } from '../../../test/support/resources.ts';
+import { encodeFrame, FRAME_TYPE } from '../../common/frame.ts';
+import { httpUrlOf } from '../../server/addresses.ts';
+import { readConfig } from '../../server/config/read.ts';
+import { type RunningServer, startServer } from '../../server/server.ts';
+import { connect, type ConnectOptions } from '../index.ts';
+
+const dataDir = folder(afterAll);
+let node: RunningServer;
+beforeAll(async () => {
+  node = await startServer(readConfig({ dataDir, port: '0', httpPort: '0', logLevel: 'silent' }, {}));
+});
+afterAll(() => node.stop());
+
+/** Handles a shared request. `pass` sends it to the node, and resolves to a function that relays the response. */
+type Intercept = (response: ServerResponse, pass: () => Promise<() => void>) => unknown;
+
+/** Connects to an empty node through a proxy, which counts the requests of each kind and their bytes. */
+async function proxied(intercept?: Intercept, options?: ConnectOptions) {
+  const seen = { shared: 0, single: 0, bytes: 0 };
+  const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    const body = await buffer(request);
+    const isShared = request.headers['content-type'] === FRAME_TYPE;
+    seen[isShared ? 'shared' : 'single']++;
+    const pass = async () => {
+      const headers = request.headers as Record<string, string>;
+      const passed = await fetch(httpUrlOf(node.httpAddress) + request.url, {
+        method: 'POST',
+        headers,
+        body,
+      });
+      const reply = await passed.bytes();
+      seen.bytes += body.length + reply.length;
+      return () => void response.writeHead(passed.status, Object.fromEntries(passed.headers)).end(reply);
+    };
+    if (isShared && intercept !== undefined) await intercept(response, pass);
+    else (await pass())();
+  };
+  const proxy = createServer((request, response) => void serve(request, response)).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  const kv = await connect(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, options);
+  onTestFinished(async () => void (await kv.close(), proxy.close().closeAllConnections()));
+  await kv.clear();
+  Object.assign(seen, { single: 0, bytes: 0 });
+  return { kv, seen };
+}
+
+const times = <T>(count: number, each: (at: number) => T) =>
+  Promise.all(Array.from({ length: count }, (_, at) => each(at)));
+const upTo = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
+const sorted = (numbers: number[]) => numbers.toSorted((a, b) => a - b);
+
+test('concurrent calls share a request, and each has its own result or error', async () => {
+  const { kv, seen } = await proxied();
+  await Promise.all([kv.set('text', 'café'), kv.hash('hash').set('é', '\0'), kv.counter('n').add(7)]);
+  const results = await Promise.allSettled([
+    kv.get('text'),
+    kv.counter('text').add(),
+    kv.hash('hash').toObject(),
+    kv.get('missing'),
+    kv.execute(['MGET', 'text', 'n'], { buffers: true }),
+    kv.execute(['GET', 'too', 'many']),
+  ]);
+  expect(results).toMatchObject([
+    { value: 'café' },
+    { reason: { code: 'COMMAND', message: expect.stringContaining('not an integer') } },
+    { value: { é: '\0' } },
+    { value: undefined },
+    { value: [Buffer.from('café'), Buffer.from('7')] },
+    { reason: { message: expect.stringContaining('wrong number of arguments') } },
+  ]);
+  expect(seen).toMatchObject({ shared: 2, single: 0 });
+});
+
+test('permissions are checked for each call of a request', async () => {
+  await using admin = await connect(httpUrlOf(node.httpAddress));
+  await admin.execute(['ACL', 'SETUSER', 'ann', 'on', '>secret', '~ann:*', '+@all']);
+  await using kv = await connect(httpUrlOf(node.httpAddress), { user: 'ann', password: 'secret' });
+  const results = await Promise.allSettled([kv.set('bob:1', 'x'), kv.set('ann:1', 'x'), kv.get('bob:1')]);
+  const denied = { reason: { code: 'NOPERM' } };
+  expect(results).toMatchObject([denied, { status: 'fulfilled' }, denied]);
+  expect([await admin.get('bob:1'), await admin.get('ann:1')]).toEqual([undefined, 'x']);
+});
+
+test('bytes travel as they are, and each long reply has a request of its own', async () => {
+  const { kv, seen } = await proxied();
+  const value = randomBytes(300_000);
+  await kv.set('long', value);
+  for (const read of await times(3, () => kv.getBuffer('long'))) expect(read?.equals(value)).toBe(true);
+  expect(seen).toMatchObject({ shared: 5, single: 0 });
+  expect(seen.bytes).toBeLessThan(4.01 * value.length);
+});
+
+test('thousands of writes at once all run once', async () => {
+  const { kv, seen } = await proxied();
+  expect(sorted(await times(3000, () => kv.counter('n').add()))).toEqual(upTo(3000));
+  expect(seen.single).toBe(0);
+});
+
+test.for<[string, Intercept]>([
+  ['the response is lost', async (response, pass) => (await pass(), response.destroy())],
+  ['the response does not come', (_response, pass) => pass()],
+  ['the request is lost', (response) => response.destroy()],
+  ['a proxy reports a timeout', async (response, pass) => (await pass(), response.writeHead(504).end())],
+  [
+    'the response has no replies',
+    async (response, pass) => (await pass(), response.writeHead(200, { 'content-type': FRAME_TYPE }).end()),
+  ],
+  [
+    'the type of the request is rejected',
+    (response) =>
+      response
+        .writeHead(415, { 'content-type': 'application/problem+json' })
+        .end(JSON.stringify({ code: 'failed', detail: 'Unsupported Media Type' })),
+  ],
+])('each write of a request runs once if %s', async ([, intercept]) => {
+  const { kv } = await proxied(intercept, { timeout: 8000 });
+  expect(sorted(await times(20, () => kv.counter('n').add()))).toEqual(upTo(20));
+  expect(await kv.execute(['GET', 'n'], { signal: new AbortController().signal })).toBe('20');
+});
+
+test('a reply that is too long to store still arrives from a request that was silent', async () => {
+  const state = { isSlow: false };
+  const { kv, seen } = await proxied(
+    async (_response, pass) => {
+      const relay = await pass();
+      if (state.isSlow) await expect.poll(() => seen.single, { timeout: 20_000 }).toBe(1);
+      setTimeout(relay, state.isSlow ? 200 : 0);
+    },
+    { timeout: 12_000 },
+  );
+  const value = 'x'.repeat(2_000_000);
+  await kv.list('jobs').push(value);
+  state.isSlow = true;
+  expect((await kv.list('jobs').shift())?.length).toBe(value.length);
+});
+
+test('a call ends with its reply, while another call of the request still waits', async () => {
+  const rest = Promise.withResolvers<void>();
+  const { kv } = await proxied(async (response) => {
+    response
+      .writeHead(200, { 'content-type': FRAME_TYPE })
+      .write(encodeFrame([[1, 200, { bytes: 1 }]], ['b']));
+    await rest.promise;
+    response.end(encodeFrame([[0, 200, { bytes: 1 }]], ['a']));
+  });
+  const [slow, fast] = [kv.get('slow'), kv.get('fast')];
+  expect(await fast).toBe('b');
+  rest.resolve();
+  expect(await slow).toBe('a');
+});
+
+test('the signal of a call does not affect the others', async () => {
+  const { kv } = await proxied();
+  const controller = new AbortController();
+  const results = Promise.allSettled([
+    kv.set('a', '1'),
+    kv.execute(['GET', 'a'], { signal: controller.signal }),
+    kv.set('b', '1'),
+  ]);
+  controller.abort('stop');
+  expect(await results).toMatchObject([{ status: 'fulfilled' }, { reason: 'stop' }, { status: 'fulfilled' }]);
+});
+
+test.for<[string, Buffer]>([
+  ['no header', Buffer.from('abc')],
+  ['no command', encodeFrame([], [])],
+  ['an empty command', encodeFrame([[]], [])],
+  ['too many commands', encodeFrame(Array(65).fill([0]), [])],
+  ['too many arguments', encodeFrame([Array(100_000).fill(0)], [])],
+  ['a missing string', encodeFrame([[3, 1]], ['GET'])],
+  ['a surplus string', encodeFrame([[3]], ['GET', 'k'])],
+])('a request with %s is rejected', async ([, body]) => {
+  const headers = { 'content-type': FRAME_TYPE };
+  const response = await fetch(`${httpUrlOf(node.httpAddress)}/v1/command`, {
+    method: 'POST',
+    headers,
+    body,
+  });
+  expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('no valid frame')]);
+});
+
+test('a transaction commits once, or not at all if it only reads', async () => {
+  const { kv } = await proxied();
+  const commits = async () =>
+    ((await (await fetch(`${httpUrlOf(node.httpAddress)}/v1/status`)).json()) as { commitIndex: number })
+      .commitIndex;
+  const before = await commits();
+  for (const writes of [false, true])
+    await kv.transaction(async (tx) => {
+      for (const key of 'abc') await tx.get(key);
+      if (writes) tx.set('a', '1');
+    });
+  expect(await commits()).toBe(before + 1);
+});
+
+test('the traffic of a transaction grows in proportion to its awaited writes', async () => {
+  const { kv, seen } = await proxied();
+  const value = 'x'.repeat(1000);
+  await kv.transaction(async (tx) => {
+    for (let at = 0; at < 30; at++) {
+      expect(await tx.list('list').push(value)).toBe(at + 1);
+      expect(await tx.counter('n').add()).toBe(at + 1);
+      await tx.hash('hash').set(`f${at}`, value);
+    }
+  });
+  expect(seen.bytes).toBeLessThan(4 * 30 * value.length);
+});

@@ -1,0 +1,261 @@
+/**
+ * Sends the commands of one event-loop turn in one request; `common/frame.ts` has the format. This is only
+ * their first attempt. A command that does not simply succeed continues in `requests.ts`, with the same
+ * idempotency key, and with this attempt as its first.
+ */
+import { randomUUID } from 'node:crypto';
+import {
+  commandKeyOf,
+  encodeFrame,
+  type Frame,
+  FRAME_TYPE,
+  FrameReader,
+  SHARED_ARGUMENTS_MAX,
+  SHARED_COMMANDS_MAX,
+  type SharedReply,
+} from '../../common/frame.ts';
+import type { Strings, Value } from '../../common/value.ts';
+import { StoreError } from '../../files/errors.ts';
+import type { Command, RequestOptions } from '../backend.ts';
+import { KEYED_COMMANDS, mayWrite } from '../command-keys.ts';
+import type { HttpRequest, HttpResponse } from './http.ts';
+import { REQUESTS_IN_FLIGHT_MAX } from './nodes.ts';
+import { type FirstAttempt, PROBLEMS, type Requests } from './requests.ts';
+import { failureOf } from './responses.ts';
+import { type JsonReply, nameOf, valueOf } from './wire.ts';
+import { nextTurn, realClock } from '../../time/real-clock.ts';
+
+/** Further commands wait in the client. At a busy node, their wait would look like a failure. */
+const COMMANDS_IN_FLIGHT_MAX = 256;
+/** A longer command has a request of its own. */
+const REQUEST_BYTES_MAX = 64 * 1024;
+/** Counted for each argument, so that a full request stays below `SHARED_ARGUMENTS_MAX`. */
+const ARGUMENT_BYTES = 8;
+const HEADERS = { ...PROBLEMS, 'content-type': FRAME_TYPE } as const;
+const SUCCEEDED: HttpResponse = {
+  status: 200,
+  isReplayed: false,
+  json: { result: null },
+  location: undefined,
+};
+
+interface Call {
+  readonly args: Command;
+  readonly name: string;
+  readonly isWrite: boolean;
+  readonly strings: Strings;
+  readonly result: PromiseWithResolvers<Value>;
+  /** Infinity if the command needs a request of its own. */
+  bytes: number;
+}
+
+export class SharedRequests {
+  readonly requests: Requests;
+  /** The calls from `#next` on are waiting. */
+  #queue: Call[] = [];
+  #next = 0;
+  #isScheduled = false;
+  #callsInFlight = 0;
+  #requestsInFlight = 0;
+
+  constructor(requests: Requests) {
+    this.requests = requests;
+  }
+
+  command(args: Command, { strings = 'stored', signal }: RequestOptions): Promise<Value> {
+    const name = nameOf(args);
+    const known = KEYED_COMMANDS.get(name);
+    const isWrite = known?.isWrite ?? mayWrite(args);
+    let bytes = 0;
+    for (const { length } of args) bytes += length + ARGUMENT_BYTES;
+    const call: Call = { args, name, isWrite, strings, bytes, result: Promise.withResolvers() };
+    // A signal closes the connection, which tells the node to drop a write that is still waiting.
+    if (known === undefined || signal !== undefined || args.length > SHARED_ARGUMENTS_MAX)
+      this.sendAlone(call, undefined, signal);
+    else this.enqueue(call);
+    return call.result.promise;
+  }
+
+  enqueue(call: Call): void {
+    this.#queue.push(call);
+    this.#schedule();
+  }
+
+  sendAlone(call: Call, first?: FirstAttempt, signal?: AbortSignal): void {
+    const { requests } = this;
+    const { args, name, isWrite, strings, result } = call;
+    const send = async (): Promise<Value> => {
+      const body = await requests.run(requests.command(args), { name, isWrite, signal, first });
+      return valueOf((body as { result: JsonReply }).result, name, strings);
+    };
+    send().then(result.resolve, result.reject);
+  }
+
+  /** Makes room for a waiting call. `isLast`: whether its request has no other call in flight. */
+  leave(isLast: boolean): void {
+    this.#callsInFlight--;
+    if (isLast) this.#requestsInFlight--;
+    if (this.#next < this.#queue.length) this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    void nextTurn().then(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.#isScheduled = false;
+    // During a failure, each call's own timeout is running.
+    if (this.requests.nodes.failingSince !== null)
+      while (this.#next < this.#queue.length) this.sendAlone(this.#queue[this.#next++] as Call);
+    while (this.#requestsInFlight < REQUESTS_IN_FLIGHT_MAX) {
+      const calls = this.#take(Math.min(SHARED_COMMANDS_MAX, COMMANDS_IN_FLIGHT_MAX - this.#callsInFlight));
+      if (calls.length === 0) break;
+      this.#callsInFlight += calls.length;
+      this.#requestsInFlight++;
+      void new SharedRequest(this, calls).send();
+    }
+    if (2 * this.#next < this.#queue.length) return;
+    this.#queue = this.#queue.slice(this.#next);
+    this.#next = 0;
+  }
+
+  /** Removes the calls for one request from the queue. */
+  #take(countMax: number): Call[] {
+    const start = this.#next;
+    const end = Math.min(start + countMax, this.#queue.length);
+    for (let bytes = 0; this.#next < end; this.#next++) {
+      bytes += (this.#queue[this.#next] as Call).bytes;
+      if (bytes > REQUEST_BYTES_MAX && this.#next > start) break;
+    }
+    return this.#queue.slice(start, this.#next);
+  }
+}
+
+class SharedRequest {
+  readonly #owner: SharedRequests;
+  /** A call is removed when it no longer waits for this request. */
+  readonly #calls: (Call | undefined)[];
+  /** The outcomes of this attempt, for the calls that have continued alone. */
+  readonly #attempts: (PromiseWithResolvers<HttpResponse> | undefined)[] = [];
+  readonly #end = new AbortController();
+  readonly #startedAt = realClock.now();
+  readonly #key = randomUUID();
+  readonly #since: string;
+  readonly #host: string;
+  /** The number of calls that wait for nothing but this request. */
+  #inFlight: number;
+
+  constructor(owner: SharedRequests, calls: Call[]) {
+    this.#owner = owner;
+    this.#calls = calls;
+    this.#inFlight = calls.length;
+    this.#since = owner.requests.since;
+    this.#host = owner.requests.nodes.current.node.host;
+  }
+
+  /** Never rejects. */
+  async send(): Promise<void> {
+    const { requests } = this.#owner;
+    const listener = {
+      afterMs: requests.attemptMs,
+      notify: (): void => this.#forEach((index) => this.#continueAlone(index, Promise.withResolvers())),
+    };
+    let failure: Error;
+    try {
+      const request = this.#encode();
+      const response = await requests.nodes.send(request, requests.timeoutMs, this.#end.signal, 0, listener);
+      requests.noteTime(response);
+      // The whole request may be rejected for its size or type, so each command gets its own response.
+      const code = response.status >= 400 ? 'UNAVAILABLE' : 'UNKNOWN';
+      failure = new StoreError(code, `${this.#host}: no reply, with status ${response.status}`);
+    } catch (error) {
+      failure = error as Error;
+    }
+    this.#forEach((index) => this.#finish(index, failure));
+  }
+
+  #encode(): HttpRequest {
+    const strings: string[] = [];
+    const lengths = (this.#calls as Call[]).map(({ args }) =>
+      args.map((arg) => (strings.push(arg), arg.length)),
+    );
+    const frames = new FrameReader((frame) => {
+      for (const reply of frame.json() as SharedReply[]) this.#accept(reply, frame);
+    });
+    return {
+      method: 'POST',
+      path: this.#owner.requests.path('/v1/command'),
+      headers: { ...HEADERS, 'idempotency-key': this.#key, 'idempotency-since': this.#since },
+      body: encodeFrame(lengths, strings),
+      frames,
+    };
+  }
+
+  #accept([index, status, body]: SharedReply, frame: Frame): void {
+    const call = this.#calls[index];
+    // The strings of a reply are read even if its call has ended.
+    const value =
+      status === 200 ? valueOf(body as JsonReply, call?.name ?? '', call?.strings ?? true, frame) : null;
+    if (call === undefined) return;
+    if (status === 200) {
+      call.result.resolve(value);
+      this.#remove(index)?.resolve(SUCCEEDED);
+    } else if (status !== undefined) {
+      const response = { ...SUCCEEDED, status, json: body };
+      this.#finish(index, failureOf(this.#host, response) ?? response);
+    } else if (call.isWrite || this.#calls.length === 1 || this.#attempts[index] !== undefined)
+      this.#finish(index, new StoreError('UNAVAILABLE', `${this.#host}: the command was not run`));
+    else {
+      this.#remove(index);
+      call.bytes = Infinity;
+      this.#owner.enqueue(call);
+    }
+  }
+
+  #forEach(visit: (index: number) => void): void {
+    for (let index = 0; index < this.#calls.length; index++)
+      if (this.#calls[index] !== undefined) visit(index);
+  }
+
+  /** Ends the attempt of a call that has not succeeded. */
+  #finish(index: number, outcome: HttpResponse | Error): void {
+    const attempt = this.#attempts[index] ?? Promise.withResolvers<HttpResponse>();
+    if ('isReplayed' in outcome) attempt.resolve(outcome);
+    else attempt.reject(outcome);
+    this.#continueAlone(index, attempt);
+    this.#remove(index);
+  }
+
+  #remove(index: number): PromiseWithResolvers<HttpResponse> | undefined {
+    const attempt = this.#attempts[index];
+    this.#calls[index] = undefined;
+    if (attempt === undefined) this.#owner.leave(--this.#inFlight === 0);
+    return attempt;
+  }
+
+  #continueAlone(index: number, attempt: PromiseWithResolvers<HttpResponse>): void {
+    if (this.#attempts[index] !== undefined) return;
+    this.#attempts[index] = attempt;
+    // The call may have to wait before it looks at the outcome.
+    attempt.promise.catch(() => {});
+    this.#owner.leave(--this.#inFlight === 0);
+    const call = this.#calls[index] as Call;
+    const first: FirstAttempt = {
+      key: commandKeyOf(this.#key, index),
+      since: this.#since,
+      spentMs: realClock.now() - this.#startedAt,
+      response: attempt.promise,
+      abort: () => this.#abort(index),
+    };
+    this.#owner.sendAlone(call, first);
+  }
+
+  /** The connection is closed with the last call, so that the node drops the writes that still wait. */
+  #abort(index: number): void {
+    if (this.#calls[index] === undefined) return;
+    this.#remove(index)?.reject(new StoreError('UNKNOWN', `${this.#host}: aborted`));
+    if (this.#calls.every((call) => call === undefined)) this.#end.abort();
+  }
+}

@@ -1,0 +1,111 @@
+/**
+ * The body of a shared request, and the parts of its response: JSON whose byte strings follow it as they are.
+ *
+ * ```
+ * frame := length of json:u32  length of strings:u32  json  strings
+ * ```
+ *
+ * The JSON of a request is an array of commands, each an array with the lengths of its arguments. That of a
+ * response is an array of {@link SharedReply}, where `{"bytes": length}` stands for a bulk string.
+ */
+
+export const FRAME_TYPE = 'application/vnd.kvorum.frames';
+/** The most commands in a request, and the most arguments of all of them. */
+export const SHARED_COMMANDS_MAX = 64;
+export const SHARED_ARGUMENTS_MAX = 10_000;
+
+const HEADER_BYTES = 8;
+
+/**
+ * The position of a command in its request, the HTTP status that it would have had alone, and its result or
+ * problem details. A command without a status has had no effect, and needs a request of its own.
+ */
+export type SharedReply = readonly [index: number, status?: number, body?: unknown];
+
+/** Returns the idempotency key of a command from that of its request. */
+export function commandKeyOf(requestKey: string, index: number): string {
+  return `${requestKey}.${index}`;
+}
+
+export function encodeFrame(value: unknown, strings: readonly string[]): Buffer {
+  const json = JSON.stringify(value);
+  const jsonBytes = Buffer.byteLength(json);
+  let stringBytes = 0;
+  for (const { length } of strings) stringBytes += length;
+  const frame = Buffer.allocUnsafe(HEADER_BYTES + jsonBytes + stringBytes);
+  frame.writeUInt32BE(jsonBytes, 0);
+  frame.writeUInt32BE(stringBytes, 4);
+  let at = HEADER_BYTES + frame.write(json, HEADER_BYTES);
+  for (const string of strings) at += frame.latin1Write(string, at);
+  return frame;
+}
+
+/** One complete frame. Its methods throw if it is malformed. */
+export class Frame {
+  readonly jsonBytes: number;
+  readonly #bytes: Buffer;
+  #at: number;
+
+  constructor(bytes: Buffer) {
+    if (lengthOf(bytes) !== bytes.length) throw new Error('the frame has a wrong length');
+    this.#bytes = bytes;
+    this.jsonBytes = bytes.readUInt32BE(0);
+    this.#at = HEADER_BYTES + this.jsonBytes;
+  }
+
+  get hasStrings(): boolean {
+    return this.#at < this.#bytes.length;
+  }
+
+  json(): unknown {
+    return JSON.parse(this.#bytes.toString('utf8', HEADER_BYTES, HEADER_BYTES + this.jsonBytes));
+  }
+
+  /** Reads the next string. */
+  string(length: number, encoding: 'latin1' | 'utf8' = 'latin1'): string {
+    return this.#bytes.toString(encoding, this.#skip(length), this.#at);
+  }
+
+  /** Reads the next string into a buffer of its own. */
+  buffer(length: number): Buffer {
+    return Buffer.from(this.#bytes.subarray(this.#skip(length), this.#at));
+  }
+
+  #skip(length: number): number {
+    const start = this.#at;
+    if (!Number.isInteger(length) || length < 0 || start + length > this.#bytes.length)
+      throw new Error('a string exceeds its frame');
+    this.#at += length;
+    return start;
+  }
+}
+
+/** Splits a stream into frames. */
+export class FrameReader {
+  readonly #onFrame: (frame: Frame) => void;
+  #chunks: Buffer[] = [];
+  #bytes = 0;
+  #neededBytes = HEADER_BYTES;
+
+  constructor(onFrame: (frame: Frame) => void) {
+    this.#onFrame = onFrame;
+  }
+
+  push(chunk: Buffer): void {
+    this.#chunks.push(chunk);
+    this.#bytes += chunk.length;
+    if (this.#bytes < this.#neededBytes) return;
+    let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks);
+    while (rest.length >= (this.#neededBytes = lengthOf(rest))) {
+      this.#onFrame(new Frame(rest.subarray(0, this.#neededBytes)));
+      rest = rest.subarray(this.#neededBytes);
+    }
+    this.#chunks = rest.length === 0 ? [] : [rest];
+    this.#bytes = rest.length;
+  }
+}
+
+/** The length of the first frame, or that of a header if it is incomplete. */
+function lengthOf(bytes: Buffer): number {
+  return HEADER_BYTES + (bytes.length < HEADER_BYTES ? 0 : bytes.readUInt32BE(0) + bytes.readUInt32BE(4));
+}
