@@ -35,7 +35,7 @@ async function proxied(intercept?: Intercept, options?: ConnectOptions) {
         headers,
         body,
       });
-      const reply = await passed.bytes();
+      const reply = Buffer.from(await passed.arrayBuffer());
       seen.bytes += body.length + reply.length;
       return () => void response.writeHead(passed.status, Object.fromEntries(passed.headers)).end(reply);
     };
@@ -54,7 +54,7 @@ async function proxied(intercept?: Intercept, options?: ConnectOptions) {
 const times = <T>(count: number, each: (at: number) => T) =>
   Promise.all(Array.from({ length: count }, (_, at) => each(at)));
 const upTo = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
-const sorted = (numbers: number[]) => numbers.toSorted((a, b) => a - b);
+const sorted = (numbers: unknown[]) => numbers.map(Number).toSorted((a, b) => a - b);
 
 test('concurrent calls share a request, and each has its own result or error', async () => {
   const { kv, seen } = await proxied();

@@ -143,9 +143,9 @@ test.for([
   let endAt = Infinity;
   const callers = Array.from({ length: 200 }, async () => {
     while (replies.length < endAt) {
-      const count = await kv.counter('n').add();
+      const count = Number(await kv.counter('n').add());
       replies.push(count);
-      expect(await kv.counter('n').get()).toBeGreaterThanOrEqual(count);
+      expect(Number(await kv.get('n'))).toBeGreaterThanOrEqual(count);
     }
   });
   await expect.poll(() => replies.length, { timeout: 30_000 }).toBeGreaterThan(1000);
@@ -154,7 +154,7 @@ test.for([
   endAt = replies.length + 2000;
   await Promise.all(callers).finally(() => victim.process?.kill('SIGCONT'));
   expect(replies.toSorted((a, b) => a - b)).toEqual(replies.map((_, at) => at + 1));
-  expect(await kv.counter('n').get()).toBe(replies.length);
+  expect(Number(await kv.get('n'))).toBe(replies.length);
 });
 
 test.runIf(hasTool('openssl'))(
