@@ -36,6 +36,11 @@ export function watchUsage(pid: number | undefined): (operations: number) => Usa
   };
 }
 
+/** The CPU time of this process's children that have exited, in µs. */
+export function childrenUs(): number {
+  return sum(statTimes(process.pid).slice(2)) * TICK_US;
+}
+
 /** `VmHWM`: the peak since the process started. `RssFile`: mapped files, such as the executable. */
 export function residentMb(pid: number | undefined, field: 'VmRSS' | 'VmHWM' | 'RssFile' = 'VmRSS'): number {
   return (Number(new RegExp(`^${field}:\\s*(\\d+)`, 'm').exec(read(`${pid}/status`))?.[1]) * 1024) / 1e6;

@@ -17,7 +17,22 @@ interface BullClient extends EventEmitter {
 
 interface Queue extends BullClient {
   add(name: string, data: Job['data'], options: object): Promise<unknown>;
+  addBulk(jobs: readonly object[]): Promise<unknown>;
   getJobCountByTypes(): Promise<number>;
+}
+
+interface Worker extends BullClient {
+  run(): Promise<unknown>;
+}
+
+interface PoolClient {
+  query(text: string): Promise<{ readonly rowCount: number }>;
+  release(): void;
+}
+
+export interface Pool extends EventEmitter {
+  connect(): Promise<PoolClient>;
+  end(): Promise<void>;
 }
 
 interface RateLimiter {
@@ -32,9 +47,17 @@ interface SessionStore {
 
 interface Libraries {
   readonly bullmq: {
-    readonly Queue: new (name: string, options: object) => Queue;
-    readonly Worker: new (name: string, handler: () => Promise<void>, options: object) => BullClient;
+    readonly Queue: new (name: string, options: object, backend?: unknown) => Queue;
+    readonly Worker: new (
+      name: string,
+      handler: () => Promise<void>,
+      options: object,
+      backend?: unknown,
+    ) => Worker;
+    readonly createPostgresBackend: unknown;
+    readonly runMigrations: (client: PoolClient) => Promise<unknown>;
   };
+  readonly pg: { readonly Pool: new (options: object) => Pool };
   readonly 'rate-limiter-flexible': { readonly RateLimiterRedis: new (options: object) => RateLimiter };
   readonly 'connect-redis': { readonly RedisStore: new (options: object) => SessionStore };
 }

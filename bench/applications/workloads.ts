@@ -40,7 +40,7 @@ export const APPLICATIONS: readonly Application[] = [
   { name: 'sessions', canWaitForReplica: true, warmUpFactor: 1, open: openSessions },
 ];
 
-const JOB_BODY = randomBytes(100).toString('hex');
+export const JOB_BODY: string = randomBytes(100).toString('hex');
 const SESSION_BODY = randomBytes(1000).toString('hex');
 const JOBS_PER_BULLMQ_WORKER = 10;
 const USERS_PER_CALLER = 20;
@@ -148,7 +148,7 @@ async function openSessions(settings: Settings): Promise<Instance> {
 }
 
 /** Checks that each job arrives once and unchanged. A lost job ends the run with a timeout. */
-class PendingJobs {
+export class PendingJobs {
   readonly #resolvers = new Map<number, () => void>();
   #nextId = 0;
 

@@ -1,4 +1,4 @@
-/** Runs `npm run bench -- applications` at a tiny size. The values of its figures are not checked. */
+/** Runs the benchmarks that need libraries at a tiny size. The values of their figures are not checked. */
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { run } from '../../support/processes.ts';
@@ -11,4 +11,10 @@ test('the benchmark of applications reports the load and the round trips of each
     expect(printed).toMatch(new RegExp(`${name} \\| kvorum, leader \\| 2 \\| \\d`));
     expect(printed).toMatch(new RegExp(`${name} \\| [\\d.]+ \\| [\\d.]+ \\|`));
   }
+});
+
+test('the benchmark of durable jobs reports a steady flow and a backlog', async () => {
+  const program = join(import.meta.dirname, '../../../bench/durable-jobs/main.ts');
+  const printed = await run(process.execPath, [program, ...'--callers 5 --jobs 20 --rounds 1'.split(' ')]);
+  expect(printed).toMatch(/\| kvorum +\| \d/);
 });

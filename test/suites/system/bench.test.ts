@@ -62,6 +62,15 @@ test('the memory benchmark runs the operations of every shape', async () => {
     expect(printed).toContain(`| ${name} `);
 });
 
+test.runIf(process.platform === 'linux')(
+  'the benchmark of interfaces measures each kind of case',
+  async () => {
+    const tiny = '--rounds 1 --seconds 0.01 --scale 0.001 --match (get,.50|last.10|Sub,.1|restore)';
+    const printed = await run(process.execPath, argumentsOf(`interfaces/main.ts ${tiny}`));
+    expect(printed.match(/; \d+ \w+ +\| \d/g)).toHaveLength(4);
+  },
+);
+
 test('the eviction benchmark reports each load under each policy', async () => {
   const printed = await run(process.execPath, argumentsOf('memory/main.ts --eviction --keys 200'));
   expect(printed.match(/\| \d+\.\d % \(\d+\)/g)).toHaveLength(10);
