@@ -3,7 +3,7 @@
  * of them may write, read or close the store, so they are only called between writes. Changes that they make
  * are reported after all earlier changes.
  *
- * The key index, the eviction order and the recent entries are updated immediately.
+ * The key index and the eviction order are updated immediately.
  */
 import type { EventEmitter } from 'node:events';
 import { toText } from '../store/base/bytes.ts';
@@ -13,7 +13,6 @@ import type { RemovalReason } from '../store/keyspace/listener.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { isString, type StringValue, textOf } from '../store/types/value.ts';
 import type { EvictionOrder } from './eviction.ts';
-import type { RecentEntries } from './recent-entries.ts';
 import { allKeys, KeyIndex } from './scan.ts';
 import { TEXT } from '../common/encoding.ts';
 import { type Change, decoded, Watchers } from '../common/watch.ts';
@@ -35,7 +34,6 @@ export class ChangeNotifier {
   readonly #emitter: EventEmitter<{ change: [Change] }>;
   readonly #machine: StateMachine;
   readonly #order: EvictionOrder | null;
-  readonly #recent: RecentEntries;
   /** Whether anything needs to know which keys change. */
   listening: boolean;
   /** Called in the middle of a write, for each changed key. Set while transactions run. */
@@ -58,12 +56,10 @@ export class ChangeNotifier {
     emitter: EventEmitter<{ change: [Change] }>,
     machine: StateMachine,
     order: EvictionOrder | null,
-    recent: RecentEntries,
   ) {
     this.#emitter = emitter;
     this.#machine = machine;
     this.#order = order;
-    this.#recent = recent;
     this.index = new KeyIndex(machine);
     this.listening = order !== null;
     machine.listener = {
@@ -75,7 +71,6 @@ export class ChangeNotifier {
       },
       changed: (key, entry) => {
         if (this.watchers.needsDetails && entry !== undefined) this.#recordReplaced(key, entry === null);
-        recent.changed(key);
         this.onChanged?.(key);
         if (this.listening) this.#changed.push(key);
       },
@@ -181,7 +176,6 @@ export class ChangeNotifier {
   }
 
   #recordClear(): void {
-    this.#recent.clear();
     if (!this.listening) return;
     this.#changed = [];
     this.#replaced.clear();

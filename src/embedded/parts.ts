@@ -5,7 +5,6 @@ import type { ChangeNotifier } from './change-notifier.ts';
 import type { EvictionOrder } from './eviction.ts';
 import type { Journal } from './journal.ts';
 import type { Settings } from './options.ts';
-import type { RecentEntries } from './recent-entries.ts';
 
 export interface Parts {
   readonly settings: Settings;
@@ -15,7 +14,6 @@ export interface Parts {
   readonly notifier: ChangeNotifier;
   /** Null if nothing is evicted. */
   readonly order: EvictionOrder | null;
-  readonly recent: RecentEntries;
   readonly heap: HeapCapacity;
   /** The `getOrSet` loads in progress, by key. Deleting a key removes its load. */
   readonly loading: Map<string, Promise<string>>;

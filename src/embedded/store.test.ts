@@ -103,7 +103,7 @@ describe('with timestamps', () => {
   });
 });
 
-describe('the cache of recently used keys', () => {
+describe('the fast path for ASCII', () => {
   /** `Ã©` is the latin1 text of the bytes of `é`. The two must never be confused. */
   const key = fc.constantFrom('a', 'b', 'é', 'Ã©', '');
   const text = fc.constantFrom('1', 'é', 'Ã©', '', 'some longer text', 'a very long text, '.repeat(20));

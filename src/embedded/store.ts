@@ -53,7 +53,6 @@ import { firstEntry, Journal, readJournal } from './journal.ts';
 import { type Executor, loadFile } from '../files/load.ts';
 import { type Settings, settingsOf, type StoreOptions } from './options.ts';
 import type { Parts } from './parts.ts';
-import { RecentEntries } from './recent-entries.ts';
 import { showAs } from '../common/shown.ts';
 import { type SnapshotInfo, Snapshots } from './snapshots.ts';
 import { type Bytes, toStored } from '../common/text.ts';
@@ -175,7 +174,6 @@ export async function openCopy(directory: string): Promise<Store> {
 export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDisposable {
   readonly #parts: Parts;
   readonly #machine: StateMachine;
-  readonly #recent: RecentEntries;
   readonly #writer: Writer;
   readonly #core: Core;
   /** The view of all keys, as text. Only `get` and `set` bypass it with a fast path. */
@@ -208,8 +206,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     machine.databases.hasLocalBudgets = true;
     heap.observe(() => machine.databases.memoryUse(0));
     const order = evictionOrder(settings.eviction, machine);
-    const recent = new RecentEntries(order !== null);
-    const notifier = new ChangeNotifier(this, machine, order, recent);
+    const notifier = new ChangeNotifier(this, machine, order);
     const now = clockOf(machine);
     machine.localClock = localClockOf(now);
     const counts = { sets: 0, deletes: 0, expired: 0, evicted: 0 };
@@ -219,14 +216,12 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
       journal,
       notifier,
       order,
-      recent,
       heap,
       now,
       counts,
       loading: new Map(),
     };
     this.#machine = machine;
-    this.#recent = recent;
     this.#now = now;
     this.#writer = new Writer(this.#parts, () => this.#snapshots.writeInBackground());
     this.#snapshots = new Snapshots(this.#parts, this.#writer);
@@ -284,12 +279,12 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    */
   get(key: Bytes): string | undefined {
     if (arguments.length > 1) checkNoMore('get', arguments[1], 'a view has an encoding');
-    const slot = this.#recent.slot(key);
-    if (slot !== undefined) {
-      const recent = this.#recent.text(slot);
-      if (recent !== undefined) {
+    if (typeof key === 'string' && this.#parts.order === null && !this.#writer.closed) {
+      // A key that equals an ASCII key needs no conversion, so this path scans neither key nor value for it.
+      const found = this.#machine.stored(key);
+      if (found !== undefined && isKnownAscii(found) && found.expiresAt === 0) {
         this.#core.hits++;
-        return recent;
+        return found.value;
       }
     }
     const storedKey = toStored(key);
@@ -298,10 +293,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     const { value } = entry;
     if (typeof value !== 'string') return toText(stringOf(value));
     const text = isKnownAscii(entry) ? value : toText(value);
-    if (text === value) {
-      markAscii(entry);
-      if (storedKey === key && this.#recent.takes(entry)) this.#recent.add(key, text, entry);
-    }
+    if (text === value && storedKey === key) markAscii(entry);
     return text;
   }
 
@@ -411,21 +403,13 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    */
   set(key: Bytes, value: Bytes, options?: SetOptions): Promise<void> {
     try {
-      const slot = this.#recent.slot(key);
-      // Keys in the cache of recent entries are pure ASCII, so they need no conversion.
-      const storedKey = slot === undefined ? toStored(key) : (key as string);
+      const storedKey = toStored(key);
       if (options !== undefined) {
         const { nx, xx } = checked('set', options, SET_OPTIONS);
         if (!this.#core.allows(storedKey, nx, xx)) return this.#writer.durable;
       }
       const storedValue = toStored(value, 'value');
-      this.#writer.put(
-        storedKey,
-        storedValue,
-        options?.ttl,
-        storedKey === key && storedValue === value,
-        slot,
-      );
+      this.#writer.put(storedKey, storedValue, options?.ttl, storedKey === key && storedValue === value);
       return this.#writer.durable;
     } catch (error) {
       // The method is not async, because that would allocate a promise for every write.
@@ -702,7 +686,6 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     this.#writer.endTurn();
     this.#writer.closed = true;
     this.#writer.leaseTimer.stop();
-    this.#recent.clear();
     for (const stop of this.#timers) stop();
     this.#parts.notifier.watchers.close();
     try {

@@ -55,18 +55,16 @@ describe('log entries', () => {
       value: fc.constantFrom('1', 'longer'),
       lives: fc.constantFrom(0, 1, 1000),
       passes: fc.constantFrom(0, 1),
-      /** Whether the entry is looked up first. */
-      known: fc.boolean(),
     });
     fc.assert(
       fc.property(fc.array(put, { maxLength: 12 }), (puts) => {
         const [one, other] = [new StateMachine(), new StateMachine()];
         let time = 1000;
-        puts.forEach(({ key, value, lives, passes, known }, at) => {
+        puts.forEach(({ key, value, lives, passes }, at) => {
           time += passes;
           const expiresAt = lives === 0 ? 0 : time + lives;
           one.beginEntry(at + 1, time, FORMAT_MAX);
-          one.put(key, value, expiresAt, known ? one.stored(key) : undefined);
+          one.put(key, value, expiresAt);
           one.endEntry();
           const batch = new BatchEncoder();
           batch.addCommand(['SET', key, value, ...(lives === 0 ? [] : ['PXAT', String(expiresAt)])]);

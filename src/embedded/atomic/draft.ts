@@ -119,8 +119,7 @@ export class Draft {
     try {
       for (const key of keys) {
         const image = this.find(key);
-        if (image !== undefined)
-          keyspace.set(key, forkOf(image.value), image.expiresAt, undefined, image.lease);
+        if (image !== undefined) keyspace.set(key, forkOf(image.value), image.expiresAt, image.lease);
       }
       this.#copyLease(call, scratch);
       const reply = new RecordingReply(command.name, strings);

@@ -40,7 +40,7 @@ const runMove: Run = ({ keyspace, databases, now }, [, key = '', database], repl
   if (entry === undefined || target.getForWrite(key, now) !== undefined) return reply.integer(0);
   const { value, expiresAt, lease } = entry;
   keyspace.delete(key);
-  target.set(key, value, expiresAt, undefined, lease);
+  target.set(key, value, expiresAt, lease);
   keyspace.notify('g', 'move_from', key);
   target.notify('g', 'move_to', key);
   reply.integer(1);

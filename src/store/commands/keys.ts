@@ -276,7 +276,7 @@ function rename(context: Context, args: readonly string[], onlyIfFree: boolean):
   if (onlyIfFree && taken) return false;
   const { value, expiresAt, lease } = entry;
   keyspace.delete(from);
-  keyspace.set(to, value, expiresAt, undefined, lease);
+  keyspace.set(to, value, expiresAt, lease);
   if (taken) notifyNew(keyspace, to);
   context.notify('g', 'rename_from', from);
   context.notify('g', 'rename_to', to);

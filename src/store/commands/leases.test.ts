@@ -119,7 +119,7 @@ describe('a lease', () => {
     const kv = new Store();
     const id = kv.grant();
     const { databases } = kv.store;
-    for (let at = 0; at < LEASE_KEYS_MAX; at++) databases.at(0).set(`k${at}`, '', 0, undefined, id);
+    for (let at = 0; at < LEASE_KEYS_MAX; at++) databases.at(0).set(`k${at}`, '', 0, id);
     kv.transaction(
       Array.from({ length: LEASE_LOCKS_MAX }, (_, at) => call('KVORUM.LOCK', `l${at}`, `${id}`)),
     );

@@ -44,7 +44,11 @@ export interface Entry<V extends Value = Value> {
  * reinsertion.
  */
 export class HeapEntry implements Entry {
+  // The fields that a lookup reads come first, so that they usually share a cache line.
   readonly key: string;
+  /** For `EntryTable` only. */
+  next: HeapEntry | undefined = undefined;
+  usage = 0;
   value: Value;
   declare expiresAt: number;
   version: number;
@@ -53,9 +57,6 @@ export class HeapEntry implements Entry {
   declare lease: number;
   /** For `ExpiryHeap` only. */
   declare timer: Timer | null;
-  usage: number;
-  /** For `EntryTable` only. */
-  next: HeapEntry | undefined = undefined;
 
   constructor(key: string, value: Value, version: number, usage = 0, createVersion = 0) {
     this.key = key;
@@ -100,14 +101,12 @@ export function attributesOf({ version, createVersion, expiresAt, lease }: KeyAt
   return { version, createVersion, expiresAt, lease };
 }
 
-/** Whether the entry is known to hold a string of ASCII characters only. */
+/** Whether the entry is known to hold a string, and to have only ASCII characters in key and value. */
 export function isKnownAscii(entry: Entry): entry is Entry<string> {
   return entry.usage < 0;
 }
 
-/**
- * Marks the entry as holding a string of ASCII characters only. The mark is cleared when the value changes.
- */
+/** Marks key and value as strings of ASCII characters. The mark is cleared when the value changes. */
 export function markAscii(entry: Entry): void {
   entry.usage |= PLAIN;
 }

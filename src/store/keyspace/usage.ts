@@ -14,7 +14,7 @@
  */
 
 /**
- * The sign bit marks a string as pure ASCII, so that readers that decode it need not scan it again. Every
+ * The sign bit marks a key and its string as pure ASCII, so that readers need not scan them again. Every
  * change of the value clears the bit.
  */
 export const PLAIN: number = 1 << 31;
