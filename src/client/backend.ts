@@ -74,6 +74,8 @@ export interface Backend {
   readonly leases: LeaseService;
   /** Runs any data command, without blocking. Resolves when a write is durable. */
   command(args: Command, options?: RequestOptions): Promise<Value>;
+  /** Like `command`, for a read of a whole collection: divides its reply into replies of that form. */
+  pages?(args: Command): Promise<Iterable<Value>>;
   /** Runs the request atomically. Resolves to null, and runs nothing, if a condition does not hold. */
   transaction(request: TransactionRequest): Promise<TransactionResult | null>;
   /**

@@ -23,8 +23,11 @@ export function changesOf(core: Core, target: Target, options: WatchOptions): As
 
 export class DirectoryLeases implements LeaseService {
   readonly #core: Core;
+  readonly #delay: () => Promise<void> | null;
 
-  constructor(core: Core) {
+  /** `delay`: what earlier requests are waiting for, if anything. */
+  constructor(core: Core, delay: () => Promise<void> | null) {
+    this.#delay = delay;
     this.#core = core;
   }
 
@@ -41,6 +44,7 @@ export class DirectoryLeases implements LeaseService {
   }
 
   async lock(request: LockRequest, signal: AbortSignal): Promise<number | null> {
+    if (this.#delay() !== null) await this.#delay();
     signal.throwIfAborted();
     const token = this.#acquire(request) ?? (request.waitMs > 0 ? await this.#wait(request, signal) : null);
     await this.#core.writer.durable;
@@ -88,7 +92,8 @@ export class DirectoryLeases implements LeaseService {
     }
   }
 
-  #run(args: Command): Promise<Value> {
+  async #run(args: Command): Promise<Value> {
+    if (this.#delay() !== null) await this.#delay();
     return this.#core.write(() => this.#core.run(args));
   }
 }

@@ -16,6 +16,7 @@ import { replyCodeOf } from './errors.ts';
 import { CommandError, StoreError } from '../files/errors.ts';
 import { toBuffer } from '../store/base/bytes.ts';
 import { isString, textOf } from '../store/types/value.ts';
+import { nextTurn } from '../time/real-clock.ts';
 import type {
   Backend,
   Command,
@@ -48,26 +49,39 @@ export async function openDirectory(directory: string, base: string = '.'): Prom
   }
 }
 
-/** Every request runs synchronously. It settles only when all that it has seen or written is durable. */
+/**
+ * Requests run in the order of their calls, and synchronously unless they wait for the index of the keys. A
+ * request settles only when all that it has seen or written is durable.
+ */
 class DirectoryBackend implements Backend {
   readonly leases: DirectoryLeases;
   readonly #store: Store;
   readonly #core: Core;
+  /** Set while a `clear` waits for the index, and later requests wait for that `clear`. */
+  #indexing: Promise<void> | null = null;
 
   constructor(store: Store) {
     this.#store = store;
     this.#core = store.core;
-    this.leases = new DirectoryLeases(store.core);
+    this.leases = new DirectoryLeases(store.core, () => this.#indexing);
   }
 
   command(args: Command, { strings = 'stored' }: RequestOptions = {}): Promise<Value> {
-    return this.#core.write(() => this.#core.execute(callOf(args), strings));
+    return this.#request(() => this.#core.execute(callOf(args), strings));
+  }
+
+  pages(args: Command): Promise<Iterable<Value>> {
+    return this.#request(() => this.#core.pages(args));
+  }
+
+  #request<T>(work: () => T): Promise<T> {
+    return this.#indexing?.then(() => this.#core.write(work)) ?? this.#core.write(work);
   }
 
   transaction(request: TransactionRequest): Promise<TransactionResult | null> {
     const { mode, guard, conditions = [], versionsOf = [], commands, strings = 'stored' } = request;
     const core = this.#core;
-    return core.write(() => {
+    return this.#request(() => {
       core.writer.check();
       const at = core.parts.now();
       if (guard !== undefined) core.run(['KVORUM.GUARD', guard.lock, String(guard.token)]);
@@ -124,10 +138,14 @@ class DirectoryBackend implements Backend {
 
   async *list(range: Range, values: boolean): AsyncIterable<readonly ListItem[]> {
     const core = this.#core;
+    if (this.#indexing !== null) await this.#indexing;
     core.writer.check();
+    if (range.sorted && !core.index.isReady) await core.index.ready();
     const size = Math.min(range.limit, PAGE_KEYS_MAX);
     let page: ListItem[] = [];
+    let count = 0;
     for (const visited of core.scan(range)) {
+      if (++count % PAGE_KEYS_MAX === 0) await nextTurn();
       if (values && !isString(visited.value)) continue;
       if (page.push({ key: visited.key, value: values ? stringIn(visited) : null }) < size) continue;
       await core.writer.durable;
@@ -139,19 +157,31 @@ class DirectoryBackend implements Backend {
     if (page.length > 0) yield page;
   }
 
-  clear(prefix: string): Promise<void> {
-    return prefix === '' ? this.#store.clear() : this.#store.clear({ prefix: toBuffer(prefix) });
+  async clear(prefix: string): Promise<void> {
+    if (prefix !== '' && this.#indexing === null && !this.#core.index.isReady) {
+      this.#indexing = this.#core.index.ready();
+      // The waiting requests resume right after this, so no new one overtakes them.
+      void this.#indexing.then(() => (this.#indexing = null));
+    }
+    if (this.#indexing !== null) await this.#indexing;
+    await (prefix === '' ? this.#store.clear() : this.#store.clear({ prefix: toBuffer(prefix) }));
   }
 
   async watch(target: Target, request: WatchRequest): Promise<AsyncIterable<WatchEvent>> {
     const core = this.#core;
     const { signal, buffer, details } = request;
+    if (this.#indexing !== null) await this.#indexing;
+    if (request.state && 'prefix' in target && !core.index.isReady) await core.index.ready();
     const state = request.state ? this.#stateOf(target) : [];
     const changes = changesOf(core, target, { signal, buffer, ...(details && { previous: true }) });
     return (async function* () {
       try {
         await core.writer.durable;
-        for (const event of state.splice(0)) if (!signal.aborted) yield event;
+        let sent = 0;
+        for (const event of state.splice(0)) {
+          if (++sent % PAGE_KEYS_MAX === 0) await nextTurn();
+          if (!signal.aborted) yield event;
+        }
         for await (const change of changes) {
           await core.writer.durable;
           yield change;

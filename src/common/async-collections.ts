@@ -4,9 +4,9 @@ import type { Bytes } from './text.ts';
 
 /** A list of values, returned by `list(key)`. */
 export class List<V = string, In = Bytes> extends BaseList<'async', V, In> implements AsyncIterable<V> {
-  /** Iterates over all values, from a single read. */
-  async *[Symbol.asyncIterator](): AsyncIterableIterator<V> {
-    yield* await this.slice();
+  /** Iterates over all values, as they were at one point in time. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<V> {
+    return this.elements();
   }
 }
 
@@ -15,9 +15,9 @@ export class Hash<V = string, In = Bytes, F = string>
   extends BaseHash<'async', V, In, F>
   implements AsyncIterable<[F, V]>
 {
-  /** Iterates over all fields and values, from a single read. */
-  async *[Symbol.asyncIterator](): AsyncIterableIterator<[F, V]> {
-    yield* await this.readAll();
+  /** Iterates over all fields and values, as they were at one point in time. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<[F, V]> {
+    return this.elements();
   }
 }
 
@@ -26,9 +26,9 @@ export class MemberSet<V = string, In = Bytes>
   extends BaseMemberSet<'async', V, In>
   implements AsyncIterable<V>
 {
-  /** Iterates over all members, from a single read. */
-  async *[Symbol.asyncIterator](): AsyncIterableIterator<V> {
-    yield* await this.readAll();
+  /** Iterates over all members, as they were at one point in time. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<V> {
+    return this.elements();
   }
 }
 
@@ -37,9 +37,9 @@ export class SortedSet<V = string, In = Bytes>
   extends BaseSortedSet<'async', V, In>
   implements AsyncIterable<Scored<V>>
 {
-  /** Iterates over all members in ascending order of scores, from a single read. */
-  async *[Symbol.asyncIterator](): AsyncIterableIterator<Scored<V>> {
-    yield* await this.slice();
+  /** Iterates over all members in ascending order of scores, as they were at one point in time. */
+  [Symbol.asyncIterator](): AsyncIterableIterator<Scored<V>> {
+    return this.elements();
   }
 }
 

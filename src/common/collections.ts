@@ -21,15 +21,19 @@ import type { AsBuffers, Scope } from './scope.ts';
 import { showAs } from './shown.ts';
 import { type Bytes, toText } from './text.ts';
 import type { Value } from './value.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
 export type Mode = 'sync' | 'async';
 type Read<M extends Mode, T> = M extends 'sync' ? T : Promise<T>;
+type Elements<M extends Mode, T> = M extends 'sync' ? IterableIterator<T> : AsyncIterableIterator<T>;
 
 /** Runs commands in a store, on a connection or in a transaction. */
 export interface Runner<M extends Mode> {
   readonly mode: M;
   /** The arguments and the strings of the reply are byte strings. */
   run(args: readonly string[]): Read<M, Value>;
+  /** Like `run`, for a command that reads a whole collection: divides its reply into replies of that form. */
+  pages?(args: readonly string[]): Read<M, Iterable<Value>>;
   /** Calls `work` synchronously. A transaction fails with it, even if the promise is not awaited. */
   write<T>(work: () => Read<M, T>): Promise<T>;
 }
@@ -84,6 +88,27 @@ abstract class Collection<M extends Mode, V, In, F = unknown> {
   async #runAsync<T>(command: Command, convert: Convert<V, F, T>): Promise<T> {
     const args = command();
     return convert(args && (await this.#runner.run(args)), this.#target);
+  }
+
+  /** Iterates over the elements that the command reads. */
+  protected iterate<T>(args: readonly string[], convert: Convert<V, F, T[]>): Elements<M, T> {
+    if (this.#runner.mode === 'async') return this.#iterateAsync(args, convert) as Elements<M, T>;
+    const runner = this.#runner as Runner<'sync'>;
+    return this.#iterateSync(runner.pages?.(args) ?? [runner.run(args)], convert) as Elements<M, T>;
+  }
+
+  *#iterateSync<T>(pages: Iterable<Value>, convert: Convert<V, F, T[]>): IterableIterator<T> {
+    for (const page of pages) yield* convert(page, this.#target);
+  }
+
+  async *#iterateAsync<T>(args: readonly string[], convert: Convert<V, F, T[]>): AsyncIterableIterator<T> {
+    const runner = this.#runner as Runner<'async'>;
+    let isFirst = true;
+    for (const page of (await runner.pages?.(args)) ?? [await runner.run(args)]) {
+      if (!isFirst) await nextTurn();
+      isFirst = false;
+      yield* convert(page, this.#target);
+    }
   }
 
   protected write<T>(command: Command, convert: Convert<V, F, T>): Promise<T> {
@@ -163,6 +188,10 @@ export abstract class BaseList<M extends Mode, V, In> extends Collection<M, V, I
       count,
     );
   }
+
+  protected elements(): Elements<M, V> {
+    return this.iterate(['LRANGE', this.key, '0', '-1'], all);
+  }
 }
 
 export abstract class BaseHash<M extends Mode, V, In, F> extends Collection<M, V, In, F> {
@@ -232,8 +261,8 @@ export abstract class BaseHash<M extends Mode, V, In, F> extends Collection<M, V
     return this.run(() => ['HVALS', this.key], all);
   }
 
-  protected readAll(): Read<M, [F, V][]> {
-    return this.run(() => ['HGETALL', this.key], entries);
+  protected elements(): Elements<M, [F, V]> {
+    return this.iterate(['HGETALL', this.key], entries);
   }
 }
 
@@ -269,8 +298,8 @@ export abstract class BaseMemberSet<M extends Mode, V, In> extends Collection<M,
     return this.write(() => exactly('pop', arguments, 0, ['SPOP', this.key]), one);
   }
 
-  protected readAll(): Read<M, V[]> {
-    return this.run(() => ['SMEMBERS', this.key], all);
+  protected elements(): Elements<M, V> {
+    return this.iterate(['SMEMBERS', this.key], all);
   }
 }
 
@@ -342,6 +371,10 @@ export abstract class BaseSortedSet<M extends Mode, V, In> extends Collection<M,
       () => ['ZRANGE', this.key, scoreText(min), scoreText(max), 'BYSCORE', 'WITHSCORES'],
       scored,
     );
+  }
+
+  protected elements(): Elements<M, Scored<V>> {
+    return this.iterate(['ZRANGE', this.key, '0', '-1', 'WITHSCORES'], scored);
   }
 }
 

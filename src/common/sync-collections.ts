@@ -12,7 +12,7 @@ import type { Bytes } from './text.ts';
 export class List<V = string, In = Bytes> extends BaseList<'sync', V, In> implements Iterable<V> {
   /** Iterates over all values. */
   [Symbol.iterator](): IterableIterator<V> {
-    return this.slice().values();
+    return this.elements();
   }
 }
 
@@ -23,7 +23,7 @@ export class Hash<V = string, In = Bytes, F = string>
 {
   /** Iterates over all fields and values. */
   [Symbol.iterator](): IterableIterator<[F, V]> {
-    return this.readAll().values();
+    return this.elements();
   }
 }
 
@@ -31,7 +31,7 @@ export class Hash<V = string, In = Bytes, F = string>
 export class MemberSet<V = string, In = Bytes> extends BaseMemberSet<'sync', V, In> implements Iterable<V> {
   /** Iterates over all members. */
   [Symbol.iterator](): IterableIterator<V> {
-    return this.readAll().values();
+    return this.elements();
   }
 }
 
@@ -45,7 +45,7 @@ export class SortedSet<V = string, In = Bytes>
 {
   /** Iterates over all members in ascending order of scores. */
   [Symbol.iterator](): IterableIterator<Scored<V>> {
-    return this.slice().values();
+    return this.elements();
   }
 }
 

@@ -13,7 +13,7 @@ import type { RemovalReason } from '../store/keyspace/listener.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { isString, type StringValue, textOf } from '../store/types/value.ts';
 import type { EvictionOrder } from './eviction.ts';
-import { allKeys, KeyIndex } from './scan.ts';
+import { KeyIndex } from './scan.ts';
 import { TEXT } from '../common/encoding.ts';
 import { type Change, decoded, Watchers } from '../common/watch.ts';
 
@@ -83,7 +83,7 @@ export class ChangeNotifier {
       denied() {},
       restored: () => this.#recordClear(),
     };
-    this.#fillOrder();
+    order?.replaced();
   }
 
   /** Whether changes are queued for the application. */
@@ -179,9 +179,8 @@ export class ChangeNotifier {
     if (!this.listening) return;
     this.#changed = [];
     this.#replaced.clear();
-    this.index.forget();
-    this.#order?.cleared();
-    this.#fillOrder();
+    this.index.replaced();
+    this.#order?.replaced();
     this.#queueChange({ type: 'clear' });
   }
 
@@ -191,10 +190,6 @@ export class ChangeNotifier {
       if (this.#emitter.listenerCount('change') > 0)
         this.#emitter.emit('change', decoded(change, { name: toText, codec: TEXT }));
     });
-  }
-
-  #fillOrder(): void {
-    if (this.#order !== null) for (const key of allKeys(this.#machine)) this.#order.used(key);
   }
 }
 

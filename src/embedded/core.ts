@@ -6,8 +6,9 @@ import type { Entry } from '../store/keyspace/entry.ts';
 import { callOf } from './calls.ts';
 import { Transactions } from './atomic/transactions.ts';
 import { StoreError } from '../files/errors.ts';
+import { pagesOf } from './pages.ts';
 import type { Parts } from './parts.ts';
-import { chosen, scanUnordered, type Visited } from './scan.ts';
+import { chosen, type KeyIndex, scanUnordered, type Visited } from './scan.ts';
 import { stringOf } from './strings.ts';
 import type { Strings, Value } from '../common/value.ts';
 import { ValueReply } from './value-reply.ts';
@@ -15,7 +16,9 @@ import type { Runner } from '../common/collections.ts';
 import { type Range, type RangeOptions, rangeOf } from '../common/range.ts';
 import type { Writer } from './writer.ts';
 import { allowanceOf, readTooLarge } from './capacity.ts';
-import { requestBytes } from '../store/budget.ts';
+import { REQUEST_BYTES_MIN, requestBytes } from '../store/budget.ts';
+import { compareGlob, literalPrefixOf } from '../store/base/glob.ts';
+import { stringBytes } from '../store/base/meter.ts';
 
 export class Core implements Runner<'sync'> {
   readonly mode = 'sync';
@@ -73,9 +76,32 @@ export class Core implements Runner<'sync'> {
 
   /** Visits all entries of the range, regardless of its limit. */
   scan(range: Range): IterableIterator<Visited> {
-    const { machine, notifier, now } = this.parts;
-    if (range.sorted) notifier.listening = true;
-    return range.sorted ? notifier.index.scan(range, now) : scanUnordered(machine, range, now);
+    const { machine, now } = this.parts;
+    return range.sorted ? this.index.scan(range, now) : scanUnordered(machine, range, now);
+  }
+
+  /** The index of the keys. From now on, the notifier reports every change to it. */
+  get index(): KeyIndex {
+    this.writer.check();
+    const { notifier } = this.parts;
+    notifier.listening = true;
+    return notifier.index;
+  }
+
+  /** Returns the reply of KEYS as text. */
+  keysMatching(pattern: string): string[] {
+    const prefix = literalPrefixOf(pattern);
+    const ofAll = (): string[] => this.execute(callOf(['KEYS', pattern]), false) as string[];
+    if (prefix === '') return ofAll();
+    const keys: string[] = [];
+    let bytes = 0;
+    for (const { key } of this.visit(prefix, {}, false)) {
+      if (compareGlob(pattern, key, Infinity) <= 0) continue;
+      // The command checks that the heap has room for a larger reply.
+      if ((bytes += stringBytes(key.length)) > REQUEST_BYTES_MIN) return ofAll();
+      keys.push(toText(key));
+    }
+    return keys;
   }
 
   /** `at`: the time of a read in ms since 1970, if not now. */
@@ -96,6 +122,15 @@ export class Core implements Runner<'sync'> {
 
   run(args: readonly string[]): Value {
     return this.execute(callOf(args), 'stored');
+  }
+
+  pages(args: readonly string[]): Iterable<Value> {
+    const [command, key = ''] = args;
+    this.writer.check();
+    const { machine, order, now } = this.parts;
+    const pages = pagesOf(command, machine.use(key, now)?.value, now());
+    if (pages !== null) order?.used(key);
+    return pages ?? [this.run(args)];
   }
 
   async write<T>(work: () => T): Promise<T> {

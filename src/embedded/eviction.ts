@@ -1,19 +1,27 @@
 /** The order in which entries are evicted. */
 import { PartitionedMap } from '../store/base/partitioned-map.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { nextTurn } from '../time/real-clock.ts';
 import type { Eviction } from './options.ts';
 import { allKeys } from './scan.ts';
 
 /** Number of random keys to sample before searching all keys for one that may be evicted. */
 const SAMPLES_MAX = 1000;
+const KEYS_PER_TURN = 4096;
+/** Estimated memory of a key in the order of LRU or LFU. */
+export const ORDER_BYTES_PER_KEY = 128;
 
 export interface EvictionOrder {
   /** Records a read or write of the key. */
   used(key: string): void;
   /** Records that the key no longer exists. */
   gone(key: string): void;
-  /** Records that all keys were removed. */
-  cleared(): void;
+  /** Records that the store has a new set of keys. Takes time for each of them, unless it was prepared. */
+  replaced(): void;
+  /**
+   * Does the work of `replaced` ahead and in slices, for the machine whose keys the store is about to get.
+   */
+  prepare(source: StateMachine): Promise<void>;
   /**
    * Returns the key to evict next; undefined if no key may be evicted. `spared`: keys that must not be
    * evicted, besides leased keys and locks.
@@ -27,9 +35,9 @@ export function evictionOrder(eviction: Eviction, machine: StateMachine): Evicti
     case 'none':
       return null;
     case 'lru':
-      return withoutPinned(new UseOrder(0), machine);
+      return byUse(0, machine);
     case 'lfu':
-      return withoutPinned(new UseOrder(1), machine);
+      return byUse(1, machine);
     case 'random':
       return { ...noTracking, next: (spared) => randomKey(machine, spared) };
     case 'ttl':
@@ -38,11 +46,26 @@ export function evictionOrder(eviction: Eviction, machine: StateMachine): Evicti
 }
 
 /** Drops leased keys and locks from the order when they reach its front. Their next use adds them again. */
-function withoutPinned(order: UseOrder, machine: StateMachine): EvictionOrder {
+function byUse(step: 0 | 1, machine: StateMachine): EvictionOrder {
+  let order = new UseOrder(step);
+  let prepared: UseOrder | null = null;
   return {
     used: (key) => order.used(key),
     gone: (key) => order.gone(key),
-    cleared: () => order.cleared(),
+    replaced() {
+      order = prepared ?? new UseOrder(step);
+      if (prepared === null) for (const key of allKeys(machine)) order.used(key);
+      prepared = null;
+    },
+    async prepare(source) {
+      const filled = new UseOrder(step);
+      let count = 0;
+      for (const key of allKeys(source)) {
+        filled.used(key);
+        if (++count % KEYS_PER_TURN === 0) await nextTurn();
+      }
+      prepared = filled;
+    },
     next(spared) {
       for (;;) {
         const key = order.next(spared);
@@ -53,7 +76,12 @@ function withoutPinned(order: UseOrder, machine: StateMachine): EvictionOrder {
   };
 }
 
-const noTracking = { used(): void {}, gone(): void {}, cleared(): void {} };
+const noTracking = {
+  used(): void {},
+  gone(): void {},
+  replaced(): void {},
+  async prepare(): Promise<void> {},
+};
 
 function randomKey(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
   if (!machine.hasEvictable('size')) return undefined;
@@ -88,10 +116,10 @@ class Link {
  * Exact LFU and LRU in O(1). The keys form a circular linked list, ordered by use count and then by last use.
  * LRU does not count uses. An evicted key that is written again starts with a count of 0.
  */
-export class UseOrder implements EvictionOrder {
+export class UseOrder {
   readonly #step: number;
-  #links = new PartitionedMap<Link>();
-  #ring = new Link('');
+  readonly #links = new PartitionedMap<Link>();
+  readonly #ring = new Link('');
   /** The last link for each use count. */
   readonly #lasts = new Map<number, Link>();
 
@@ -121,12 +149,6 @@ export class UseOrder implements EvictionOrder {
     if (link === undefined) return;
     this.#unlink(link);
     this.#links.delete(key);
-  }
-
-  cleared(): void {
-    this.#links = new PartitionedMap();
-    this.#ring = new Link('');
-    this.#lasts.clear();
   }
 
   next(spared: ReadonlySet<string>): string | undefined {

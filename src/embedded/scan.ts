@@ -8,9 +8,12 @@ import { Tree } from '../store/base/tree.ts';
 import { V8_LIMITS } from '../store/base/v8-limits.ts';
 import { isString, type Value } from '../store/types/value.ts';
 import type { Range, RangeOptions } from '../common/range.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
-/** Number of created and deleted keys that are buffered before the index is updated. */
-const CHANGED_KEYS_MAX = 1024;
+/** Number of created and deleted keys after which a write does one slice of work on the index. */
+const CHANGES_PER_SLICE = 512;
+/** Number of keys that one slice of a build reads, sorts or appends, in a few milliseconds. */
+const BUILD_SLICE_KEYS = 8192;
 /** Number of keys that a sorted iteration reads from the index at a time. */
 const SCAN_BATCH_SIZE = 64;
 
@@ -23,9 +26,11 @@ export interface Visited {
 }
 
 /**
- * An index of entries, sorted by the bytes of their keys. The first scan builds the index. From then on,
- * created and deleted keys are buffered and applied to the index in batches. The index is dropped after more
- * such changes without a scan than it had keys. So a store without scans pays nothing.
+ * An index of entries, sorted by the bytes of their keys. The first scan builds the index, so a store
+ * without scans pays nothing. From then on, created and deleted keys are buffered and applied in batches.
+ *
+ * All work is done in short slices. A scan runs all that are left, and {@link ready} one per turn of the
+ * event loop. Writes run slices too, which bounds the buffer.
  *
  * A scan reads a copy-on-write fork of the index, which writes do not change. The index holds the entries
  * themselves, because looking them up by key, at random places in memory, would be most of the cost of a
@@ -33,18 +38,25 @@ export interface Visited {
  */
 export class KeyIndex {
   readonly #machine: StateMachine;
+  /** Null while the index is not in use. */
   #keys: Tree<Readonly<Entry>> | null = null;
-  readonly #changed = new Set<string>();
-  /**
-   * Incremented whenever a key is created or deleted. While it is unchanged, the copy of the index that a
-   * running scan reads is still current.
-   */
-  #changes = 0;
-  /** The value of `#changes` beyond which the index is dropped. */
-  #keptUntil = 0;
+  /** The remaining slices that fill `#keys`. */
+  #building: Iterator<void> | null = null;
+  #changed: string[] = [];
+  #ready: Promise<void> | null = null;
 
   constructor(machine: StateMachine) {
     this.#machine = machine;
+  }
+
+  /** Whether a scan can start without delay. */
+  get isReady(): boolean {
+    return this.#keys !== null && this.#building === null && this.#ready === null;
+  }
+
+  /** Resolves when the work that is running in the background has ended. */
+  get idle(): Promise<void> {
+    return this.#ready ?? Promise.resolve();
   }
 
   /**
@@ -52,18 +64,35 @@ export class KeyIndex {
    * entry.
    */
   changed(key: string): void {
-    this.#changes++;
-    if (this.#keys === null) return;
-    if (this.#changed.size === CHANGED_KEYS_MAX) this.#applyChanges(this.#keys);
-    this.#changed.add(key);
-    if (this.#changes > this.#keptUntil) this.forget();
+    if (this.#keys !== null && this.#changed.push(key) % CHANGES_PER_SLICE === 0) this.#runSlice();
   }
 
-  /** Drops the index after all keys have changed. */
-  forget(): void {
-    this.#changes++;
+  /** Records that all keys were replaced. An index that is in use is built again in the background. */
+  replaced(): void {
+    if (this.#keys === null) return;
+    this.drop();
+    this.#start();
+    // One slice is enough after a flush.
+    if (this.#runSlice()) void this.ready();
+  }
+
+  drop(): void {
     this.#keys = null;
-    this.#changed.clear();
+    this.#building = null;
+    this.#changed = [];
+  }
+
+  /** Resolves when the index {@link isReady}. Has the same precondition as {@link scan}. */
+  ready(): Promise<void> {
+    this.#start();
+    if (this.#ready === null && this.#runSlice()) this.#ready = this.#runInTurns();
+    return this.idle;
+  }
+
+  async #runInTurns(): Promise<void> {
+    do await nextTurn();
+    while (this.#runSlice());
+    this.#ready = null;
   }
 
   /**
@@ -72,19 +101,22 @@ export class KeyIndex {
    * 1970. Precondition: {@link changed} is called for every key that is created or deleted once the scan has
    * started.
    */
-  *scan({ from, to, reverse }: Range, clock: () => number): IterableIterator<Visited> {
+  *scan({ from, to, reverse, limit }: Range, clock: () => number): IterableIterator<Visited> {
     const keys = this.#read();
-    const changes = this.#changes;
+    const { generation } = this.#machine;
     let start = rankOf(keys, from);
     let end = to === null ? keys.size : rankOf(keys, to);
-    while (start < end) {
+    for (let count = Math.min(limit || 1, SCAN_BATCH_SIZE); start < end; count = SCAN_BATCH_SIZE) {
       const some = reverse
-        ? keys.slice(Math.max(start, end - SCAN_BATCH_SIZE), end).reverse()
-        : keys.slice(start, Math.min(end, start + SCAN_BATCH_SIZE));
+        ? keys.slice(Math.max(start, end - count), end).reverse()
+        : keys.slice(start, Math.min(end, start + count));
       if (reverse) end -= some.length;
       else start += some.length;
+      prefetch(some);
       for (const entry of some) {
-        const there = this.#changes === changes ? entry : this.#machine.stored(entry.key);
+        // A removed entry has an empty value. Its key may have a new entry, also after a rollback.
+        const isCurrent = entry.value !== '' && this.#machine.generation === generation;
+        const there = isCurrent ? entry : this.#machine.stored(entry.key);
         if (there !== undefined && !this.#machine.isExpired(there, clock))
           yield { key: there.key, value: there.value, plain: isKnownAscii(there) };
       }
@@ -93,31 +125,52 @@ export class KeyIndex {
 
   /** Returns the entries of all current keys in order. */
   #read(): Tree<Readonly<Entry>> {
-    this.#keys ??= this.#build();
-    this.#applyChanges(this.#keys);
-    this.#keptUntil = this.#changes + Math.max(CHANGED_KEYS_MAX, this.#keys.size);
-    return this.#keys.fork();
+    const keys = this.#start();
+    while (this.#runSlice());
+    return keys.fork();
   }
 
-  #build(): Tree<Readonly<Entry>> {
-    const entries: Readonly<Entry>[] = [];
-    let bucket = 0;
-    while (bucket < BUCKET_COUNT && entries.length < V8_LIMITS.arrayLength)
-      for (const entry of this.#machine.entriesOf(bucket++)) entries.push(entry);
-    const keys = new Tree(byKey);
-    for (const at of orderByBytes(entries.map(({ key }) => key))) keys.push(entries[at] as Entry);
-    // The entries that do not fit into one array are inserted one by one, which is slower.
-    while (bucket < BUCKET_COUNT) for (const entry of this.#machine.entriesOf(bucket++)) keys.put(entry);
-    return keys;
+  #start(): Tree<Readonly<Entry>> {
+    if (this.#keys !== null) return this.#keys;
+    this.#keys = new Tree(byKey);
+    this.#building = this.#fill(this.#keys);
+    return this.#keys;
   }
 
-  #applyChanges(keys: Tree<Readonly<Entry>>): void {
-    for (const key of this.#changed) {
+  /** Returns whether work is left. */
+  #runSlice(): boolean {
+    if (this.#building?.next().done === false) return true;
+    this.#building = null;
+    // The order does not matter, because each key gets its current entry.
+    for (const key of this.#changed.splice(-2 * CHANGES_PER_SLICE)) {
       const entry = this.#machine.stored(key);
-      if (entry !== undefined) keys.put(entry);
-      else keys.delete({ key } as Entry);
+      if (entry !== undefined) this.#keys?.put(entry);
+      else this.#keys?.delete({ key } as Entry);
     }
-    this.#changed.clear();
+    return this.#changed.length > 0;
+  }
+
+  /** Keys that are created or deleted meanwhile may be wrong in the result; they are in `#changed`. */
+  *#fill(keys: Tree<Readonly<Entry>>): Generator<void> {
+    const entries: Readonly<Entry>[] = [];
+    const names: string[] = [];
+    let [bucket, read] = [0, 0];
+    while (bucket < BUCKET_COUNT && entries.length < V8_LIMITS.arrayLength)
+      for (const entry of this.#machine.entriesOf(bucket++)) {
+        entries.push(entry);
+        names.push(entry.key);
+        if (++read % BUILD_SLICE_KEYS === 0) yield;
+      }
+    const order = yield* orderByBytes(names, BUILD_SLICE_KEYS);
+    for (let at = 0; at < order.length; ) {
+      keys.push(entries[order[at] ?? 0] as Entry);
+      if (++at % BUILD_SLICE_KEYS === 0) yield;
+    }
+    // The entries that do not fit into one array are inserted one by one, which is slower.
+    while (bucket < BUCKET_COUNT) {
+      for (const entry of this.#machine.entriesOf(bucket++)) keys.put(entry);
+      yield;
+    }
   }
 }
 
@@ -164,6 +217,15 @@ export function* chosen(
     yield found;
     if (--left === 0) return;
   }
+}
+
+/** Keeps the compiler from dropping the reads of {@link prefetch}. */
+const prefetched = new Int32Array(1);
+
+/** Loads entries into the CPU cache. In a tight loop, the waits for their cache misses overlap. */
+function prefetch(entries: readonly Readonly<Entry>[]): void {
+  for (const { key, value } of entries)
+    prefetched[0] = key.length + (typeof value === 'string' ? value.length : 0);
 }
 
 /** Returns the number of keys before `key`. */

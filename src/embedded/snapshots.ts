@@ -5,6 +5,8 @@
 import { types } from 'node:util';
 import { StateMachine } from '../store/state-machine.ts';
 import { beforeExit } from './before-exit.ts';
+import { temporaryBytesMax } from './capacity.ts';
+import { ORDER_BYTES_PER_KEY } from './eviction.ts';
 import { StoreError } from '../files/errors.ts';
 import { resolvedFile } from '../files/paths.ts';
 import { GROUP, Journal, toStoreError } from './journal.ts';
@@ -128,10 +130,11 @@ export class Snapshots {
     this.#writer.checkWritable();
     const path = resolvedFile(file);
     await this.#exclusively(() => this.#restore(path));
+    await this.#parts.notifier.index.idle;
   }
 
   async #restore(file: string): Promise<void> {
-    const { settings, machine, journal, notifier } = this.#parts;
+    const { settings, machine, journal, notifier, order } = this.#parts;
     this.#writer.restoring = true;
     try {
       this.#writer.endTurn();
@@ -146,6 +149,9 @@ export class Snapshots {
         slices(copy.startSnapshot(), settings.snapshotCompression),
         copy.bytes,
       );
+      // Without room beside the old entries, the eviction order is built when they are gone, which blocks.
+      const bytes = copy.bytes + copy.size * ORDER_BYTES_PER_KEY;
+      if (order !== null && bytes <= temporaryBytesMax(this.#parts, bytes)) await order.prepare(copy);
       machine.replaceWith(copy);
       this.#writer.leaseTimer.start();
       this.#saved = machine.writeNumber;

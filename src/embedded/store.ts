@@ -34,6 +34,7 @@ import {
   checkNoSurplus,
   invalidArgument,
   rejectSurplus,
+  toArgument,
   toArguments,
 } from '../common/arguments.ts';
 import type { Batch } from './atomic/batch.ts';
@@ -45,7 +46,7 @@ import { handledIfGone } from '../common/closing.ts';
 import { workingDirectory } from '../common/location.ts';
 import { Core } from './core.ts';
 import { StoreError } from '../files/errors.ts';
-import { evictionOrder } from './eviction.ts';
+import { type EvictionOrder, evictionOrder } from './eviction.ts';
 import { exportFile } from '../files/export.ts';
 import { resolvedFile } from '../files/paths.ts';
 import { Follower } from './follower.ts';
@@ -132,14 +133,16 @@ export async function openFrom(base: string, given: string | StoreOptions): Prom
   if (settings.readOnly && settings.directory !== null) {
     const follower = new Follower(settings.directory, machine, settings.skipRequests);
     await follower.refresh();
-    return new Store(settings, machine, null, heap, follower);
+    return new Store(settings, machine, null, heap, null, follower);
   }
   const journal =
     settings.directory === null || settings.persistence === 'none'
       ? null
       : await Journal.open(settings.directory, settings, machine);
   if (journal === null) machine.applyBatch(1, firstEntry());
-  const store = new Store(settings, machine, journal, heap);
+  const order = evictionOrder(settings.eviction, machine);
+  await order?.prepare(machine);
+  const store = new Store(settings, machine, journal, heap, order);
   store.core.writer.leaseTimer.start();
   return store;
 }
@@ -200,12 +203,12 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     machine: StateMachine,
     journal: Journal | null,
     heap: HeapCapacity,
+    order: EvictionOrder | null = null,
     follower: Follower | null = null,
   ) {
     super();
     machine.databases.hasLocalBudgets = true;
     heap.observe(() => machine.databases.memoryUse(0));
-    const order = evictionOrder(settings.eviction, machine);
     const notifier = new ChangeNotifier(this, machine, order);
     const now = clockOf(machine);
     machine.localClock = localClockOf(now);
@@ -356,7 +359,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   /**
    * Returns all keys that match the pattern, as the command KEYS does: `*`, `?`, `[a-z]`, and `\` before a
    * literal character. The pattern matches bytes. A non-ASCII letter is two or more bytes, so it needs as
-   * many `?` and can't be used in brackets.
+   * many `?` and can't be used in brackets. A pattern that starts with a literal prefix is a sorted range.
    */
   keys(pattern: string): string[];
   /** Returns keys as buffers. */
@@ -365,7 +368,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   keys(options?: RangeOptions): IterableIterator<string>;
   keys(options: string | RangeOptions = {}): Iterable<unknown> {
     if (typeof options !== 'string') return this.#all.keys(options);
-    return this.execute(['KEYS', options]) as unknown as string[];
+    return this.#core.keysMatching(toArgument(options));
   }
 
   /** Returns the values of strings as buffers. */
@@ -582,6 +585,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   async refresh(): Promise<void> {
     this.#writer.check();
     await this.#follower?.refresh();
+    await this.#parts.notifier.index.idle;
   }
 
   /**
@@ -686,6 +690,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     this.#writer.endTurn();
     this.#writer.closed = true;
     this.#writer.leaseTimer.stop();
+    this.#parts.notifier.index.drop();
     for (const stop of this.#timers) stop();
     this.#parts.notifier.watchers.close();
     try {

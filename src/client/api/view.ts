@@ -62,7 +62,12 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** @internal Use `view()`. */
   constructor(session: Session, scope: Scope<V, In>) {
-    super(scope, { mode: 'async', run: (args) => session.command(args), write: (work) => work() });
+    super(scope, {
+      mode: 'async',
+      run: (args) => session.command(args),
+      pages: (args) => session.use(async (backend) => backend.pages?.(args) ?? [await backend.command(args)]),
+      write: (work) => work(),
+    });
     this.#session = session;
   }
 

@@ -1,5 +1,6 @@
 /** One run of a transaction's function: the versions of the keys that it has read, and its pending writes. */
 import { StoreError } from '../../files/errors.ts';
+import { pagesOf } from '../pages.ts';
 import type { Parts } from '../parts.ts';
 import { checkHeapReserve } from '../capacity.ts';
 import type { Strings, Value } from '../../common/value.ts';
@@ -46,6 +47,11 @@ export class Attempt {
   run(operation: Operation, strings?: Strings): Value {
     this.check();
     return this.#draft.run(operation, strings);
+  }
+
+  /** See {@link pagesOf}. */
+  pages([command, key = '']: readonly string[]): Iterable<Value> | null {
+    return pagesOf(command, this.find(key)?.value, this.#parts.now());
   }
 
   check(): void {

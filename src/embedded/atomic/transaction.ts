@@ -35,6 +35,7 @@ export class Transaction<V = string, In = Bytes> extends Keyed<V, In> {
     super(scope, {
       mode: 'sync',
       run: (args) => all.operate(attempt, callOf(args)),
+      pages: (args) => attempt.pages(args) ?? [all.operate(attempt, callOf(args))],
       write: (work) => writeIn(attempt, work),
     });
     this.#all = all;

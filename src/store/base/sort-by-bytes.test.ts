@@ -7,10 +7,14 @@ test('sorts like string comparison, even with common prefixes, zero bytes and du
     unit: fc.constantFrom('\0', '\xff', 'a', 'user:', '\xff'.repeat(7)),
     maxLength: 6,
   });
+  const all = fc.array(text, { maxLength: 300, size: 'max' });
   fc.assert(
-    fc.property(text, fc.array(text, { maxLength: 300, size: 'max' }), (prefix, rests) => {
+    fc.property(text, all, fc.integer({ min: 1, max: 400 }), (prefix, rests, sliceSize) => {
       const texts = rests.map((rest) => prefix + rest);
-      expect(Array.from(orderByBytes(texts), (at) => texts[at])).toEqual(texts.toSorted());
+      const sorting = orderByBytes(texts, sliceSize);
+      let step = sorting.next();
+      while (!step.done) step = sorting.next();
+      expect(Array.from(step.value, (at) => texts[at])).toEqual(texts.toSorted());
     }),
   );
 });
