@@ -187,7 +187,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   /** The functions that end the periodic tasks. */
   readonly #timers: (() => void)[] = [];
   readonly #executor: Executor = {
-    execute: (args) => this.execute(args, { buffers: true }),
+    execute: (args) => this.#core.run(args),
+    typeOf: (key) => this.#core.find(key)?.type,
     durable: () => this.#writer.durable,
   };
   #closing: Promise<void> | null = null;

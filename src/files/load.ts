@@ -25,7 +25,6 @@ import { isAlreadyRecorded, ProducerReplay } from '../formats/replay/producers.t
 import { bySlot } from '../formats/replay/slots.ts';
 import { DryRun } from '../formats/replay/trial.ts';
 import { inUsualForm } from '../formats/replay/usual-forms.ts';
-import { toBuffer } from '../store/base/bytes.ts';
 import { BATCH_COMMANDS_MAX, inBatchesOf } from './batches.ts';
 import { CommandError, StoreError } from './errors.ts';
 import {
@@ -40,6 +39,7 @@ import {
 } from './load-source.ts';
 import { MemoryEstimate } from './memory-estimate.ts';
 import { type ExistingData, OverwriteCheck } from './overwrites.ts';
+import { takeUnchecked } from './snapshot-source.ts';
 import { Tally } from './tally.ts';
 import { counted } from './plurals.ts';
 import { nextTurn } from '../time/real-clock.ts';
@@ -145,8 +145,10 @@ export type Advance = (bytes: number, commands: number) => void;
 
 /** The store that a file is loaded into. */
 export interface Executor {
-  /** Strings in the reply are buffers. */
-  execute(args: readonly [string, ...Buffer[]]): unknown;
+  /** The arguments and the strings of the reply are byte strings. */
+  execute(args: readonly string[]): unknown;
+  /** Returns the type of a key; undefined if it does not exist. */
+  typeOf(key: string): string | undefined;
   /** Resolves when all earlier writes are as durable as the option `sync` requires. */
   durable(): Promise<void>;
 }
@@ -170,6 +172,10 @@ export async function loadFile(
   let commands = 0;
   // `load()` has no encoding option, so the bytes of inline commands are kept unchanged.
   const source = await sourceOf(file, format, { encoding: 'binary' });
+  const [part] = source.parts;
+  const mayWrite = (key: string): boolean =>
+    replace ? store.typeOf(key) !== 'lock' : store.typeOf(key) === undefined;
+  const unchecked = part?.store ? await takeUnchecked(part.store, mayWrite) : [];
   const whole = await checkSource(source, { database: null, lossy, tornEnd: false });
   const check = new OverwriteCheck(
     dataOf(store),
@@ -179,11 +185,10 @@ export async function loadFile(
   if (objection !== null)
     throw new StoreError('INVALID_ARGUMENT', `${file} ${objection}; nothing was loaded`);
   const held = new PostponedExpiries(Date.now());
-  const run = async (batch: Batch): Promise<void> => {
+  const run = async (batch: Pick<Batch, 'commands'>): Promise<void> => {
     for (const { args } of batch.commands) {
-      const [name = '', ...others] = args;
       try {
-        store.execute([name, ...others.map(toBuffer)]);
+        store.execute(args);
       } catch (error) {
         if (!(error instanceof StoreError)) throw error;
         const what = `${file}: command ${commands + 1} was rejected, those before it were run: ${error.message}`;
@@ -196,6 +201,7 @@ export async function loadFile(
   };
   try {
     for await (const batch of batchesOf(whole, undefined, held)) await run(batch);
+    for await (const some of inBatchesOf(unchecked)) await run({ commands: some });
   } catch (error) {
     const left = await restoreExpiryTimes(whole, held, run);
     throw left !== '' && error instanceof StoreError
@@ -206,9 +212,9 @@ export async function loadFile(
 }
 
 function dataOf(store: Executor): ExistingData {
-  const replyTo = ({ args: [name = '', ...others] }: ReadCommand): unknown => {
+  const replyTo = ({ args }: ReadCommand): unknown => {
     try {
-      return withByteStrings(store.execute([name, ...others.map(toBuffer)]));
+      return withoutMaps(store.execute(args));
     } catch (error) {
       if (error instanceof CommandError) return error;
       throw error;
@@ -220,10 +226,9 @@ function dataOf(store: Executor): ExistingData {
   };
 }
 
-function withByteStrings(reply: unknown): unknown {
-  if (Buffer.isBuffer(reply)) return reply.toString('latin1');
+function withoutMaps(reply: unknown): unknown {
   if (typeof reply !== 'object' || reply === null) return reply;
-  return (reply instanceof Map ? [...reply.values()] : Object.values(reply)).map(withByteStrings);
+  return (reply instanceof Map ? [...reply.values()] : Object.values(reply)).map(withoutMaps);
 }
 
 /** Reads the file once more, unless the target is empty, and returns the first objection of the check. */

@@ -3,7 +3,8 @@ import { basename, dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { folder } from '../../test/support/resources.ts';
 import { FileTarget } from '../cli/repl/file-target.ts';
-import { open } from '../embedded/store.ts';
+import { open, type Store } from '../embedded/store.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
 test.each(['none', 'zstd'] as const)('load adds the keys of a snapshot with compression %s', async (kind) => {
   const file = join(folder(), 'data.csv');
@@ -24,6 +25,42 @@ test.each(['none', 'zstd'] as const)('load adds the keys of a snapshot with comp
   ] as const)
     expect(target.execute(args)).toEqual(source.execute(args));
   expect(target.get('own')).toBe('kept');
+});
+
+test('load checks the keys that exist or have a lease before it writes any other', async () => {
+  const file = join(folder(), 'data');
+  await using source = await open();
+  await source.set('same', '1');
+  await source.set('other', 'new');
+  await source.set('expired', '1', { ttl: 1 });
+  source.execute(['JSON.SET', 'json', '$', '{"a":[1.5]}']);
+  source.execute(['BF.ADD', 'bloom', 'a']);
+  source.execute(['XADD', 'stream', '1-1', 'a', 'b']);
+  await source.list('list').push('a', 'b');
+  source.execute([
+    'ZADD',
+    'large',
+    ...Array.from({ length: 9000 }, (_, at) => [at, `${at}`.repeat(250)]).flat(),
+  ]);
+  await source.expire('large', 3_600_000);
+  source.execute(['SET', 'leased', '1', 'LEASE', Number(source.execute(['KVORUM.LEASE', 'GRANT', 600_000]))]);
+  await source.snapshot(file);
+  while (source.has('expired')) await nextTurn();
+  await using target = await open({ defaultTtl: 1000_000 });
+  await target.set('same', '1', { ttl: 0 });
+  await target.set('other', 'old');
+  await expect(target.load(file, null, { replace: true })).rejects.toThrow('"leased"');
+  await expect(target.load(file, null, { lossy: true })).rejects.toThrow('would change the key "other"');
+  expect(target.size).toBe(2);
+  await target.load(file, null, { lossy: true, replace: true });
+  await source.delete('leased');
+  const contents = (store: Store): unknown[] =>
+    [...store.keys({ sorted: true })].map((key) => [
+      key,
+      store.execute(['DUMP', key]),
+      store.getEntry(key)?.expiresAt,
+    ]);
+  expect(contents(target)).toEqual(contents(source));
 });
 
 test('a corrupt or truncated snapshot changes nothing', async () => {

@@ -1,9 +1,27 @@
-/** Presents a snapshot of the library as a Redis snapshot, so that it loads like an export of its store. */
+/**
+ * Presents a snapshot of the library as a Redis snapshot, so that it loads like an export of its store. Keys
+ * that need none of the checks of a load can be taken out before, and become commands directly.
+ */
 import { readdir, realpath } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
+import {
+  addingCommands,
+  type Command,
+  LARGE_BYTES,
+  restoreCommand,
+  splitCommand,
+} from '../formats/commands.ts';
+import type { ReadCommand } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { FormatError, NewerFormatError } from '../store/base/bytes.ts';
+import type { Entry } from '../store/keyspace/entry.ts';
+import { BUCKET_COUNT } from '../store/keyspace/entry-table.ts';
+import { isExpired } from '../store/keyspace/keyspace.ts';
+import { dumpOf } from '../store/rdb/dump.ts';
 import { StateMachine } from '../store/state-machine.ts';
+import { Stream } from '../store/types/stream.ts';
+import { isString, textOf, type Value } from '../store/types/value.ts';
+import { nextTurn } from '../time/real-clock.ts';
 import { CorruptError, WalError } from '../wal/errors.ts';
 import { isLogFile, isSnapshotName } from '../wal/names.ts';
 import { nodeStorage } from '../wal/node-storage.ts';
@@ -14,6 +32,7 @@ import { entriesOf, rdbVersionOf } from './export.ts';
 import { decodeSnapshotFile } from './snapshot-file.ts';
 
 const CHUNK_BYTES: number = 256 * 1024;
+const KEYS_PER_TURN = 4096;
 
 /** Rejects a snapshot of a node, which has neither the writes in its log nor the keys of other shards. */
 export async function checkLibrarySnapshot(file: string): Promise<void> {
@@ -71,6 +90,52 @@ export function* asRdb(machine: StateMachine): Generator<Buffer> {
   } finally {
     frozen.close();
   }
+}
+
+/**
+ * Removes from the machine the keys that can be loaded without a check, and resolves to their commands.
+ * `mayWrite`: whether the target allows any write to the key.
+ */
+export async function takeUnchecked(
+  machine: StateMachine,
+  mayWrite: (key: string) => boolean,
+): Promise<Iterable<ReadCommand>> {
+  const keyspace = machine.databases.at(0);
+  const { table } = keyspace;
+  // The old table keeps its entries.
+  keyspace.clear();
+  for (let bucket = 0, read = 0; bucket < BUCKET_COUNT; bucket++)
+    for (const entry of table.entriesOf(bucket)) {
+      const { key, value, lease } = entry;
+      if (lease !== 0 || !isAlwaysAccepted(value) || !mayWrite(key)) keyspace.restore(key, value, entry);
+      if (++read % KEYS_PER_TURN === 0) await nextTurn();
+    }
+  const now = Math.max(Date.now(), machine.time);
+  return (function* () {
+    for (let bucket = 0; bucket < BUCKET_COUNT; bucket++)
+      for (const entry of table.entriesOf(bucket))
+        if (keyspace.peek(entry.key) === undefined && !isExpired(entry, now))
+          for (const args of commandsFor(entry, machine.time)) yield { args, database: 0, offset: 0 };
+  })();
+}
+
+/** Whether {@link commandsFor} rebuilds the value completely. */
+function isAlwaysAccepted(value: Value): boolean {
+  if (isString(value) || ['list', 'hash', 'set', 'zset'].includes(value.type)) return true;
+  const hasDump = value.type !== 'lock' && value.bytes <= LARGE_BYTES;
+  return hasDump && !(value instanceof Stream && value.producers !== null);
+}
+
+function* commandsFor({ key, value, expiresAt }: Entry, now: number): Generator<Command> {
+  if (isString(value)) {
+    const set = ['SET', key, textOf(value)];
+    return yield* splitCommand(expiresAt === 0 ? set : [...set, 'PXAT', String(expiresAt)]);
+  }
+  const dump = value.bytes > LARGE_BYTES ? null : dumpOf(value, now);
+  if (dump !== null) return yield restoreCommand(key, dump, expiresAt);
+  yield ['DEL', key];
+  yield* addingCommands(key, value) ?? [];
+  if (expiresAt !== 0) yield ['PEXPIREAT', key, String(expiresAt)];
 }
 
 async function reading<T>(file: string, work: Promise<T>): Promise<T> {
