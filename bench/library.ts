@@ -40,6 +40,8 @@ interface System {
 }
 
 const KEYS = 100_000;
+/** Too many for the CPU's caches. */
+const KEYS_LARGE = 1_000_000;
 const SCANNED = 1000;
 const BATCH = 100;
 const CALLERS = 16;
@@ -52,10 +54,15 @@ const ROUNDS = 5;
  * as a rope for a while.
  */
 const flatten = (text: string): string => Buffer.from(text, 'latin1').latin1Slice();
-const keys = Array.from({ length: KEYS }, (_, at) => flatten(`user:${String(at).padStart(11, '0')}`));
-const texts = keys.map((_, at) => flatten(String(at).padStart(100, 'value ')));
-/** Every index once, in pseudo-random order. */
-const shuffled = shuffle(KEYS);
+const dataOf = (size: number) => ({
+  size,
+  keys: Array.from({ length: size }, (_, at) => flatten(`user:${String(at).padStart(11, '0')}`)),
+  texts: Array.from({ length: size }, (_, at) => flatten(String(at).padStart(100, 'value '))),
+  /** Every index once, in pseudo-random order. */
+  shuffled: shuffle(size),
+});
+/** The data of the current measure. */
+let data = dataOf(KEYS);
 
 const systems: readonly System[] = [
   {
@@ -195,10 +202,11 @@ async function sample(
 
 /** Consumes what was read, so that the compiler cannot eliminate the reads. */
 let read = 0;
-const chosen = (at: number): number => shuffled[at % KEYS] ?? 0;
-const keyAt = (at: number): string => keys[chosen(at)] ?? '';
+const chosen = (at: number): number => data.shuffled[at % data.size] ?? 0;
+const keyAt = (at: number): string => data.keys[chosen(at)] ?? '';
 /** Never the value that the key already holds, because some systems skip a write that changes nothing. */
-const textAt = (at: number): string => texts[(chosen(at) + 1 + Math.floor(at / KEYS)) % KEYS] ?? '';
+const textAt = (at: number): string =>
+  data.texts[(chosen(at) + 1 + Math.floor(at / data.size)) % data.size] ?? '';
 const MANY = 1000;
 /** Number of sequential requests per caller. */
 const EACH = 64;
@@ -211,6 +219,8 @@ interface Measure {
   readonly step: (subject: Subject, step: number) => Promise<unknown> | void;
   /** Only for systems that can scan. */
   readonly scans?: true;
+  /** Default: {@link KEYS}. */
+  readonly keys?: number;
 }
 
 const measures: readonly Measure[] = [
@@ -218,9 +228,7 @@ const measures: readonly Measure[] = [
     title: 'GET, 100,000 keys of 16 bytes, values of 100',
     durability: 'none',
     each: MANY,
-    step(subject, step) {
-      for (let at = step * MANY; at < (step + 1) * MANY; at++) read += subject.get(keyAt(at))?.length ?? 0;
-    },
+    step: getMany,
   },
   {
     title: 'SET over existing keys, nothing has to survive',
@@ -282,6 +290,14 @@ const measures: readonly Measure[] = [
       return undefined;
     },
   },
+  { title: 'GET, 1,000,000 keys', durability: 'none', each: MANY, step: getMany, keys: KEYS_LARGE },
+  {
+    title: 'SET over 1,000,000 existing keys, nothing has to survive',
+    durability: 'none',
+    each: MANY,
+    step: setMany,
+    keys: KEYS_LARGE,
+  },
 ];
 
 /** Runs callers concurrently. Each waits for its result before it makes the next request. */
@@ -296,8 +312,13 @@ async function byCallers(step: number, ask: (at: number) => Promise<unknown> | v
 /** Writes the first value of `MANY` keys. */
 async function load(subject: Subject, from: number): Promise<void> {
   const written: unknown[] = [];
-  for (let at = from; at < from + MANY; at++) written.push(subject.set(keys[at] ?? '', texts[at] ?? ''));
+  for (let at = from; at < from + MANY; at++)
+    written.push(subject.set(data.keys[at] ?? '', data.texts[at] ?? ''));
   await Promise.all(written);
+}
+
+function getMany(subject: Subject, step: number): void {
+  for (let at = step * MANY; at < (step + 1) * MANY; at++) read += subject.get(keyAt(at))?.length ?? 0;
 }
 
 function setMany(subject: Subject, step: number): Promise<unknown> | void {
@@ -374,12 +395,14 @@ async function fill(store: Store, entries: number): Promise<void> {
 
 for (const measure of measures) {
   console.log(`\n${measure.title}`);
+  const { keys = KEYS } = measure;
+  if (data.size !== keys) data = dataOf(keys);
   const candidates = [];
   for (const system of systems) {
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-bench-'));
     const subject = await system.open(directory, measure.durability);
     if (subject !== null && (measure.scans !== true || subject.scan !== null)) {
-      for (let at = 0; at < KEYS; at += MANY) await load(subject, at);
+      for (let at = 0; at < keys; at += MANY) await load(subject, at);
       candidates.push({ name: system.name, directory, subject, at: 0, best: 0 });
     } else {
       await subject?.close();
