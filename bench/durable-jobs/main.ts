@@ -76,7 +76,9 @@ async function overPostgres(programs: string): Promise<Backend> {
   };
 }
 
-/** Returns jobs per second and the servers' CPU time per job: for a steady flow, and for draining a backlog. */
+/**
+ * Returns jobs per second and the servers' CPU time per job: for a steady flow, and for draining a backlog.
+ */
 async function measure({
   processes,
   connections: [connection, ...ofWorkers],

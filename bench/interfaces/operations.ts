@@ -1,4 +1,6 @@
-/** Import, export, restore and slot migration beside Redis, in CPU time of all servers and tools for each key. */
+/**
+ * Import, export, restore and slot migration beside Redis, in CPU time of all servers and tools for each key.
+ */
 import { strictEqual } from 'node:assert';
 import type { ChildProcess } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
@@ -187,7 +189,7 @@ const OPERATIONS: readonly (readonly [name: string, kvorum: Operation, redis: Op
       await call(source, 'CLUSTER', 'MEET', HOST, `${target.port}`, buses[1] ?? '');
       for (const server of [source, target])
         await holds('Redis Cluster forms', async () =>
-          String(await call(server, 'CLUSTER', 'INFO')).includes('state:ok'),
+          (await call<string>(server, 'CLUSTER', 'INFO')).includes('state:ok'),
         );
       await trial.fillRedis(source);
       return trial.measure(async () => {

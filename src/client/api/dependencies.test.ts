@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, test } from 'vitest';
 import { folder } from '../../../test/support/resources.ts';
 import { connect } from '../index.ts';

@@ -18,7 +18,9 @@ beforeAll(async () => {
 });
 afterAll(() => node.stop());
 
-/** Handles a shared request. `pass` sends it to the node, and resolves to a function that relays the response. */
+/**
+ * Handles a shared request. `pass` sends it to the node, and resolves to a function that relays the response.
+ */
 type Intercept = (response: ServerResponse, pass: () => Promise<() => void>) => unknown;
 
 /** Connects to an empty node through a proxy, which counts the requests of each kind and their bytes. */
@@ -172,7 +174,13 @@ test.for<[string, Buffer]>([
   ['no header', Buffer.from('abc')],
   ['no command', encodeFrame([], [])],
   ['an empty command', encodeFrame([[]], [])],
-  ['too many commands', encodeFrame(Array(65).fill([0]), [])],
+  [
+    'too many commands',
+    encodeFrame(
+      upTo(65).map(() => [0]),
+      [],
+    ),
+  ],
   ['too many arguments', encodeFrame([Array(100_000).fill(0)], [])],
   ['a missing string', encodeFrame([[3, 1]], ['GET'])],
   ['a surplus string', encodeFrame([[3]], ['GET', 'k'])],
