@@ -131,19 +131,30 @@ class ClusterBackend implements Backend {
   }
 
   async *list(range: Range, values: boolean): AsyncGenerator<readonly ListItem[]> {
-    if (!range.reverse) return yield* this.#pages(range, values);
-    // The nodes list keys only in ascending order.
-    const pages: ListItem[][] = [];
-    for await (const page of this.#pages({ ...range, limit: Infinity }, values))
-      pages.push(page.toReversed());
-    yield* pages.toReversed();
+    let { to } = range;
+    try {
+      for await (const page of this.#pages(range, values)) {
+        to = page.at(-1)?.key ?? to;
+        yield page;
+      }
+    } catch (error) {
+      if (!range.reverse || !(hasCode(error, 'INVALID_ARGUMENT') || replyCodeOf(error) === 'version'))
+        throw error;
+      // A node of the previous release lists keys only in ascending order.
+      const pages: ListItem[][] = [];
+      for await (const page of this.#pages({ ...range, to, reverse: false, limit: Infinity }, values))
+        pages.push(page.toReversed());
+      yield* pages.toReversed();
+    }
   }
 
-  async *#pages({ from, to, limit }: Range, values: boolean): AsyncGenerator<ListItem[]> {
+  async *#pages({ from, to, reverse, limit }: Range, values: boolean): AsyncGenerator<ListItem[]> {
     const bounds = [`gte=${percentEncoded(from)}`, ...(to === null ? [] : [`lt=${percentEncoded(to)}`])];
+    if (reverse) bounds.push('reverse=true');
     let size = Math.max(1, Math.min(limit, PAGE_KEYS));
-    for (let cursor: string[] = []; ; size = Math.min(4 * size, PAGE_KEYS)) {
-      const path = this.#requests.path('/v1/kv', ...bounds, `values=${values}`, `limit=${size}`, ...cursor);
+    // With a cursor, even an empty one, a node that is sorting its keys responds before the timeout.
+    for (let cursor = 'cursor='; ; size = Math.min(4 * size, PAGE_KEYS)) {
+      const path = this.#requests.path('/v1/kv', ...bounds, `values=${values}`, `limit=${size}`, cursor);
       const page = (await this.#requests.run(
         { method: 'GET', path },
         { name: 'list', isWrite: false },
@@ -159,7 +170,7 @@ class ClusterBackend implements Backend {
       }
       yield items;
       if (page.next === null) return;
-      cursor = [`cursor=${encodeURIComponent(page.next)}`];
+      cursor = `cursor=${encodeURIComponent(page.next)}`;
     }
   }
 

@@ -40,6 +40,8 @@ import { watchRoute } from './watch.ts';
 import { deleteRoute, putRoute } from './write-key.ts';
 
 const HISTORY_BYTES = Math.min(64 * 2 ** 20, heapBytes() / 32);
+/** An unused index of keys is dropped once the data take this share of their limit. */
+const MEMORY_SHORT_SHARE: number = 3 / 4;
 const LOCK_REQUESTS_MAX = 10_000;
 
 /** Responses must not be cached, and browsers must not execute a value or expose it to another site. */
@@ -111,12 +113,19 @@ export class Api {
     trackUntouched(history);
     engine.events.watch(history);
     const longResponses = this.#longResponses;
+    const isMemoryShort = (): boolean => store.bytes > MEMORY_SHORT_SHARE * engine.memoryLimit;
     const keys = {
       clusterId,
       store,
       history,
       orderOf: (database: number) =>
-        (this.#orders[database] ??= new KeyOrder(store, engine.events, database, longResponses.turns)),
+        (this.#orders[database] ??= new KeyOrder(
+          store,
+          engine.events,
+          database,
+          longResponses.turns,
+          isMemoryShort,
+        )),
       shared: new SharedItems(),
     };
     this.#services = {

@@ -5,11 +5,16 @@
 import { createHash } from 'node:crypto';
 import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { KeyOrder } from '../watch/key-order.ts';
+import { rangeOfPrefix } from '../watch/key-range.ts';
 import { separatorOf } from '../watch/sorted-keys.ts';
 
 const PLAIN_BYTES_MAX = 2048;
 
-export function cursorBetween(before: string, after: string): string {
+/** The cursor before the first key, in either direction. No position between two keys has it. */
+export const FIRST_CURSOR = 'k';
+
+export function cursorBetween(one: string, other: string): string {
+  const [before, after] = one < other ? [one, other] : [other, one];
   const place = separatorOf(before, after);
   const same = place.length - 1;
   const plain = `k${Buffer.from(place.slice(0, PLAIN_BYTES_MAX), 'latin1').toString('base64url')}`;
@@ -18,7 +23,7 @@ export function cursorBetween(before: string, after: string): string {
 }
 
 /**
- * Returns the smallest possible key after the cursor, or null if the cursor is hashed and no key in `order`
+ * Returns the smallest possible key above the cursor, or null if the cursor is hashed and no key in `order`
  * has its prefix.
  */
 export function findKeyOfCursor(cursor: string, order: KeyOrder | null): string | null {
@@ -31,10 +36,10 @@ export function findKeyOfCursor(cursor: string, order: KeyOrder | null): string 
   if (same === undefined) return start;
   let found: string | null = null;
   if (start.length === PLAIN_BYTES_MAX)
-    order?.visit(start, (key) => {
+    order?.visit(rangeOfPrefix(start), (key) => {
       const shared = key.slice(0, Number(same));
       if (hashOf(shared) === hash) found = shared + String.fromCharCode(Number(byte));
-      return found === null && key.startsWith(start);
+      return found === null;
     });
   return found;
 }

@@ -10,7 +10,7 @@ import type { Wanted } from '../watch/key-order.ts';
 import { Watcher } from '../watch/watcher.ts';
 import { findKeyOfCursor } from './cursor.ts';
 import { scanKeys } from './key-scan.ts';
-import { bytesOfItem, partOfPage } from './list.ts';
+import { bytesOfItem, partOfPage, wantedFor } from './list.ts';
 import { awaitExpiry, keyForShard } from './read-key.ts';
 import { requireReadableStore, type ApiServices } from './route.ts';
 
@@ -100,7 +100,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
         if (bytes <= (rpc.bytesMax ?? Infinity)) return { slots, found };
         return { slots, found: { ...found, items: [] }, withheldBytes: bytes };
       };
-      return { result: await inOrder(find, { from: rpc.gte, count: rpc.limit }) };
+      return { result: await inOrder(find, wantedFor(rpc, rpc.limit)) };
     }
     case 'moment': {
       const { after, exact, prefix, previous = false } = rpc;

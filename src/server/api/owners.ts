@@ -41,6 +41,11 @@ export interface Owned<Type extends OwnerRpc> {
   readonly withheldBytes: number;
 }
 
+/**
+ * `sorting`, for the RPCs that have it: a shard has not sorted the keys yet, and the caller may ask again.
+ */
+type Responses<Type extends OwnerRpc> = Owned<Type>[] | Extract<KeyRpcs[Type][1], 'sorting'>;
+
 export class KeyOwners {
   readonly #shards: Shards;
   readonly #caller: Caller;
@@ -80,28 +85,25 @@ export class KeyOwners {
    * Resolves to the response of the key's owner or, if `key` is null, to responses that cover each slot
    * exactly once.
    */
-  async queryOwners<Type extends OwnerRpc>(
+  queryOwners<Type extends OwnerRpc>(
     key: string | null,
     rpc: KeyRpcRequest<Type> & { readonly type: Type },
-  ): Promise<Owned<Type>[]> {
-    for (;;) {
-      const owned = await this.#withRetries(async () => {
-        const names = this.#namesFor(key);
-        const responses = await Promise.all(names.map((name) => this.#queryOnce<Type>(name, rpc)));
-        if (responses.some(({ result }) => result === 'sorting')) return null;
-        const shares = responses.map(({ result }) => result as ShardResult<Found<Type>>);
-        const slots = shares.flatMap((share) => share.slots);
-        const isCovered = key === null ? coversOnce(slots) : contains(slots, keySlot(key));
-        if (!isCovered) throw new ShardError(CUTOVER_ERROR);
-        return shares.map(({ found, withheldBytes = 0 }, at) => ({
-          shard: names[at] ?? '',
-          found,
-          bytes: responses[at]?.bytes ?? NO_BYTES,
-          withheldBytes,
-        }));
-      });
-      if (owned !== null) return owned;
-    }
+  ): Promise<Responses<Type>> {
+    return this.#withRetries(async () => {
+      const names = this.#namesFor(key);
+      const responses = await Promise.all(names.map((name) => this.#queryOnce<Type>(name, rpc)));
+      if (responses.some(({ result }) => result === 'sorting')) return 'sorting' as Responses<Type>;
+      const shares = responses.map(({ result }) => result as ShardResult<Found<Type>>);
+      const slots = shares.flatMap((share) => share.slots);
+      const isCovered = key === null ? coversOnce(slots) : contains(slots, keySlot(key));
+      if (!isCovered) throw new ShardError(CUTOVER_ERROR);
+      return shares.map(({ found, withheldBytes = 0 }, at) => ({
+        shard: names[at] ?? '',
+        found,
+        bytes: responses[at]?.bytes ?? NO_BYTES,
+        withheldBytes,
+      }));
+    });
   }
 
   /**
@@ -112,14 +114,14 @@ export class KeyOwners {
     key: string | null,
     rpc: KeyRpcRequest<Type> & { readonly type: Type },
     reservation: ReplyReservation,
-  ): Promise<Owned<Type>[]> {
+  ): Promise<Responses<Type>> {
     // These RPCs are concurrent, so each has to hold the memory that it may use.
     const share = Math.min(UNKNOWN_SIZE_BYTES_MAX, Math.floor(UNKNOWN_SIZE_SHARE * reservation.bytesMax));
     const shards = this.#namesFor(key).length;
     reservation.charge(share * shards);
     const bytesMax = Math.max(SHORT_REPLY_BYTES, share);
     const owned = await this.queryOwners<Type>(key, { ...rpc, bytesMax });
-    if (owned.every(({ withheldBytes }) => withheldBytes === 0)) return owned;
+    if (!Array.isArray(owned) || owned.every(({ withheldBytes }) => withheldBytes === 0)) return owned;
     const bytes = owned.splice(0).reduce((sum, { withheldBytes }) => sum + (withheldBytes || bytesMax), 0);
     await reservation.reserve(bytes);
     return this.queryOwners<Type>(key, rpc);

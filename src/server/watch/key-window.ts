@@ -1,25 +1,26 @@
-/** The first few keys of a database from some key on, in byte order. */
+/** The first few keys of a range of a database, in the direction of that range. */
 import { Tree } from '../../store/base/tree.ts';
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import { isInRange, type KeyRange, lowerOf } from './key-range.ts';
 
 export class KeyWindow {
+  /** The most keys that it keeps. */
+  readonly max: number;
   readonly #store: StateMachine;
   readonly #database: number;
   readonly #keys = new Tree<string>((one, other) => (one < other ? -1 : one === other ? 0 : 1));
-  readonly #from: string;
-  readonly #max: number;
-  /** The smallest key that was left out because there were more than the maximum. */
-  #end: string | null = null;
+  readonly #wanted: KeyRange;
+  /** The part of the wanted range that remains after keys beyond the maximum were left out. */
+  #kept: KeyRange;
   /** The first bucket of the key table whose keys may still be missing. */
   #bucket = 0;
 
-  /** Keeps at most `max` keys, the smallest that are not less than `from`. */
-  constructor(store: StateMachine, database: number, from: string, max: number) {
+  constructor(store: StateMachine, database: number, range: KeyRange, max: number) {
     this.#store = store;
     this.#database = database;
-    this.#from = from;
-    this.#max = max;
+    this.#wanted = this.#kept = range;
+    this.max = max;
   }
 
   get isComplete(): boolean {
@@ -29,16 +30,21 @@ export class KeyWindow {
   /** Adds the keys of the next bucket. */
   addBucket(): void {
     const { databases, shard } = this.#store;
+    const { from, to } = this.#kept;
     // Skip the keys of slots that this shard does not own. They become visible only when their slots migrate
     // here, and the index is then discarded.
-    for (const key of databases.at(this.#database).table.keysBetween(this.#bucket++, this.#from, this.#end))
+    for (const key of databases.at(this.#database).table.keysBetween(this.#bucket++, from, to))
       if (!shard.hides(key)) this.add(key);
   }
 
   add(key: string): void {
-    if (!this.#covers(key)) return;
-    this.#keys.put(key);
-    if (this.#keys.size > this.#max) this.#end = this.#keys.deleteAt(this.#max);
+    const [keys, kept] = [this.#keys, this.#kept];
+    if (!isInRange(key, kept)) return;
+    keys.put(key);
+    if (keys.size <= this.max) return;
+    this.#kept = kept.reverse
+      ? { ...kept, from: `${keys.deleteAt(0)}\0` }
+      : { ...kept, to: keys.deleteAt(this.max) };
   }
 
   delete(key: string): void {
@@ -48,31 +54,33 @@ export class KeyWindow {
   /** Call when the database has no keys. */
   clear(): void {
     this.#keys.clear();
-    this.#end = null;
-  }
-
-  /** Starts again from the first bucket. */
-  discard(): void {
-    this.clear();
-    this.#bucket = 0;
+    this.#kept = this.#wanted;
   }
 
   /**
-   * Visits the keys that are not less than `from` until `visit` returns false. Returns false if it would have
-   * needed keys that are not known here.
+   * Whether a reader of the range starts in this window and in its direction, and ends in the range that it
+   * was made for. The reader may have reached the end of the keys that were kept.
    */
-  visit(from: string, visit: (key: string) => boolean): boolean {
-    if (!this.isComplete || from < this.#from) return false;
-    let wantsMore = true;
-    this.#keys.visit(
-      this.#keys.countBefore((key) => key >= from),
-      this.#keys.size,
-      (key) => (wantsMore = visit(key)),
-    );
-    return !wantsMore || this.#end === null;
+  serves({ from, to, reverse }: KeyRange): boolean {
+    const [wanted, kept] = [this.#wanted, this.#kept];
+    if (reverse !== wanted.reverse || from < wanted.from || lowerOf(to, wanted.to) !== to) return false;
+    return reverse ? to === null || to >= kept.from : kept.to === null || from <= kept.to;
   }
 
-  #covers(key: string): boolean {
-    return key >= this.#from && (this.#end === null || key < this.#end);
+  /**
+   * Visits the keys of the range until `visit` returns false. Returns false if it would have needed keys that
+   * are not known here.
+   */
+  visit(range: KeyRange, visit: (key: string) => boolean): boolean {
+    if (!this.isComplete || !this.serves(range)) return false;
+    const { from, to, reverse } = range;
+    const keys = this.#keys;
+    let wantsMore = true;
+    keys[reverse ? 'visitBackwards' : 'visit'](
+      keys.countBefore((key) => key >= from),
+      keys.countBefore((key) => to !== null && key >= to),
+      (key) => (wantsMore = visit(key)),
+    );
+    return !wantsMore || (from >= this.#kept.from && lowerOf(to, this.#kept.to) === to);
   }
 }

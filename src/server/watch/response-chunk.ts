@@ -10,6 +10,7 @@ import { SHOWN_BYTES_MAX } from './history.ts';
 const LONG_BYTES = 16 * 1024;
 /** Maximum number of long items cached. Each stays cached only while a response still references it. */
 const SHARED_MAX = 256;
+const NOT_PRINTABLE = /[^ -~]/;
 
 export interface Item {
   readonly key: string;
@@ -83,6 +84,7 @@ function bytesOf(item: Item): Buffer {
 
 /** Uses base64 when that is shorter: zero bytes are valid UTF-8, but take six bytes each in JSON. */
 function shortest(bytes: string): Json {
+  if (!NOT_PRINTABLE.test(bytes)) return bytes;
   return bytes.length > LONG_BYTES && jsonLength(bytes) > 2 * bytes.length
     ? { base64: base64Of(bytes) }
     : jsonText(bytes);

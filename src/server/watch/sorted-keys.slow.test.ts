@@ -15,7 +15,7 @@ function namesOf(count: number, length: number): string[] {
 }
 
 async function orderOf({ store }: Harness): Promise<KeyOrder> {
-  const order = new KeyOrder(store, new StoreEvents(store), 0, new Turns());
+  const order = new KeyOrder(store, new StoreEvents(store), 0, new Turns(), () => false);
   await order.build();
   return order;
 }
@@ -52,11 +52,17 @@ test('the index has each key once, wherever it is stored and whichever keys shar
       for (const [calls, start] of later) {
         harness.transaction(calls);
         const stored = names.filter((name) => harness.store.stored(name) !== undefined).sort();
-        for (const from of ['', start]) {
-          const found: string[] = [];
-          order.visit(from, (key) => found.push(key) > 0);
-          expect(found).toEqual(stored.filter((key) => key >= from));
-        }
+        for (const [from, to] of [
+          ['', null],
+          [start, null],
+          ['', start],
+        ] as const)
+          for (const reverse of [false, true]) {
+            const found: string[] = [];
+            order.visit({ from, to, reverse }, (key) => found.push(key) > 0);
+            const expected = stored.filter((key) => key >= from && (to === null || key < to));
+            expect(found).toEqual(reverse ? expected.toReversed() : expected);
+          }
       }
     }),
     { numRuns: 8 },

@@ -10,6 +10,7 @@ import { Tree } from '../../store/base/tree.ts';
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { KeyReference, KeyTable } from '../../store/keyspace/key-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import { isInRange, type KeyRange } from './key-range.ts';
 
 /** A new range has from `least` to `most` keys. It is rebuilt when it is `full`, or may have become empty. */
 const RANGE_KEYS = { least: 16, most: 48, full: 64 } as const;
@@ -17,7 +18,7 @@ const RANGE_KEYS = { least: 16, most: 48, full: 64 } as const;
 const RANGE_BYTES = 700;
 
 /** The keys from `start` up to the start of the next range. */
-interface KeyRange {
+interface ShortRange {
   readonly start: string;
   /** May include the hashes of deleted keys. */
   readonly references: KeyReference[];
@@ -30,7 +31,7 @@ export class SortedKeys {
   readonly #store: StateMachine;
   readonly #database: number;
   /** The first one starts at the empty key. */
-  readonly #ranges = new Tree<KeyRange>();
+  readonly #ranges = new Tree<ShortRange>();
   /** The first bucket of the key table whose keys may still be missing. */
   #bucket = 0;
 
@@ -82,13 +83,15 @@ export class SortedKeys {
     this.#bucket = 0;
   }
 
-  /**
-   * Visits the keys that are not less than `from` until `visit` returns false. Returns {@link isComplete}.
-   */
-  visit(from: string, visit: (key: string) => boolean): boolean {
+  /** Visits the keys of the range until `visit` returns false. Returns {@link isComplete}. */
+  visit(range: KeyRange, visit: (key: string) => boolean): boolean {
     if (!this.isComplete) return false;
-    for (let at = this.#indexOf(from); at < this.#ranges.size; at++)
-      for (const key of this.#keysAt(at)) if (key >= from && !visit(key)) return true;
+    const { from, to, reverse } = range;
+    const [first, last] = [this.#indexOf(from), to === null ? this.#ranges.size - 1 : this.#indexOf(to)];
+    for (let done = 0; done <= last - first; done++) {
+      const keys = reverse ? this.#keysAt(last - done).reverse() : this.#keysAt(first + done);
+      for (const key of keys) if (isInRange(key, range) && !visit(key)) return true;
+    }
     return true;
   }
 
@@ -96,8 +99,8 @@ export class SortedKeys {
     return this.#ranges.countBefore(({ start }) => start > key) - 1;
   }
 
-  #rangeAt(at: number): KeyRange {
-    return this.#ranges.at(at) as KeyRange;
+  #rangeAt(at: number): ShortRange {
+    return this.#ranges.at(at) as ShortRange;
   }
 
   /** Returns the keys of a range in order, without those of slots that this shard does not own. */

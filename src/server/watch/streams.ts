@@ -77,7 +77,7 @@ export class Streams {
       const bytes = Buffer.concat((watcher.needsOrder ? null : watcher.next())?.buffers ?? []);
       return { result: { place: watcher.place, isCaughtUp: watcher.isCaughtUp }, bytes };
     };
-    if (watcher.needsOrder) await watcher.order.buildWithTimeout();
+    if (watcher.needsOrder) await watcher.awaitOrder();
     // The wait starts in the same synchronous step, so that no change is missed in between.
     const first = await this.#longResponses.turns.run(() => {
       const response = next();
@@ -113,7 +113,7 @@ export class Streams {
     if (!this.#open.has(stream) || response.req.socket.destroyed || store.isEmptied || !shouldContinue())
       return false;
     if (watcher.needsOrder) {
-      await watcher.order.buildWithTimeout();
+      await watcher.awaitOrder();
       // A keep-alive comment: clients treat silence as a dead node.
       if (watcher.needsOrder) await this.#longResponses.write(response, [Buffer.from(':\n\n')]);
       return true;

@@ -20,7 +20,7 @@ const WITH_PREVIOUS = { ...INTEREST, prefix: '', previous: true };
 function keysOf(store: StateMachine, bytes = 2 ** 20): Keys {
   const [events, history] = [new StoreEvents(store), new History(store, bytes)];
   events.watch(history);
-  const order = new KeyOrder(store, events, 0, new Turns());
+  const order = new KeyOrder(store, events, 0, new Turns(), () => false);
   return { clusterId: 'c', store, history, orderOf: () => order, shared: new SharedItems() };
 }
 
@@ -306,9 +306,34 @@ test('restoring a snapshot resets caught-up watchers, and invalidates event ids 
     1,
     null,
   ]);
-  expect(watcher.needsOrder).toBe(true);
+  expect([watcher.needsOrder, parsed(watcher.next())[0]?.name, watcher.needsOrder]).toEqual([
+    false,
+    'reset',
+    true,
+  ]);
   await keys.orderOf(0).build();
-  expect(rest(watcher).map(({ name }) => name)).toEqual(['reset', 'set', 'ready']);
+  expect(rest(watcher).map(({ name }) => name)).toEqual(['set', 'ready']);
+});
+
+test('the state starts before all keys are sorted, and has each key once if it outgrows its window', async () => {
+  const harness = new Harness();
+  const names = Array.from({ length: 3000 }, (_, at) => `a${1000 + at}`);
+  harness.runLong(['MSET', ...names.flatMap((name) => [name, 'v'])]);
+  const keys = keysOf(harness.store);
+  const watcher = new Watcher(keys, INTEREST, null);
+  const events = parsed(watcher.next());
+  while (watcher.needsOrder) await watcher.awaitOrder();
+  while (!watcher.needsOrder && !watcher.isCaughtUp) events.push(...parsed(watcher.next()));
+  expect([events.length, keys.orderOf(0).isBuilt]).toEqual([1001, false]);
+  harness.run('DEL', 'a1000', 'a2000');
+  await keys.orderOf(0).build();
+  expect([...events, ...rest(watcher)].map(({ name, key }) => (name === 'set' ? key : name))).toEqual([
+    'reset',
+    ...names.slice(0, 1000),
+    'delete',
+    ...names.slice(1001),
+    'ready',
+  ]);
 });
 
 test('a waiting watcher does not fall behind when other keys change', async () => {

@@ -18,6 +18,7 @@ import type { WatchPosition } from '../shards/key-rpc.ts';
 import { eventIdOf, NO_POSITION } from './event-id.ts';
 import type { History } from './history.ts';
 import type { KeyOrder } from './key-order.ts';
+import { type KeyRange, rangeOfPrefix } from './key-range.ts';
 import { type Item, ResponseChunk, type SharedItems, shownOf } from './response-chunk.ts';
 
 /** A chunk ends with the event that brings it to this size, or after scanning this many keys. */
@@ -44,6 +45,15 @@ export interface Interest {
   readonly mayRead: (key: string) => boolean;
 }
 
+/** Returns the `progress` event of any watcher that is caught up. */
+export function progressEventOf({ clusterId, store }: Keys): string {
+  return `${headOf('progress', eventIdOf(clusterId, store.appliedIndex))}{}\n\n`;
+}
+
+function headOf(name: string, id: string): string {
+  return `event: ${name}\nid: ${id}\ndata: `;
+}
+
 export class Watcher {
   /** The first change that has not been processed yet. */
   position: number;
@@ -59,8 +69,7 @@ export class Watcher {
     this.#keys = keys;
     this.#interest = interest;
     this.position = position ?? -1;
-    keys.history.markUsed('watch');
-    if (interest.previous) keys.history.wantPrevious();
+    this.keepHistory();
   }
 
   /** Returns a watcher that resumes from the {@link place} of another, without `ready`. */
@@ -88,18 +97,33 @@ export class Watcher {
     return this.#keys.history.isLost(this.position, this.#interest.database, this.#interest.previous);
   }
 
-  get order(): KeyOrder {
+  /** Whether the next chunk must wait for {@link awaitOrder}. */
+  get needsOrder(): boolean {
+    if (this.#unsent === null || this.#interest.exact || this.isLost) return false;
+    return !this.#order.visit(this.#unsentRange, () => false);
+  }
+
+  /** Resolves when more keys are sorted, or after a second. */
+  awaitOrder(): Promise<void> {
+    return this.#order.buildWithTimeout({ range: this.#unsentRange, count: 0 });
+  }
+
+  get #order(): KeyOrder {
     return this.#keys.orderOf(this.#interest.database);
   }
 
-  /** Whether the key order must be built before the next chunk. */
-  get needsOrder(): boolean {
-    return !this.#interest.exact && (this.isLost || this.#unsent !== null) && !this.order.isBuilt;
+  get #unsentRange(): KeyRange {
+    return { ...rangeOfPrefix(this.#interest.prefix), from: this.#unsent ?? '' };
   }
 
   /** Schedules a `progress` event, which reports the watcher's position even if its keys have not changed. */
   confirm(): void {
     this.#mark ??= 'progress';
+    this.keepHistory();
+  }
+
+  /** Renews the retention of the changes that this watcher would need to resume. */
+  keepHistory(): void {
     this.#keys.history.markUsed('watch');
     if (this.#interest.previous) this.#keys.history.wantPrevious();
   }
@@ -120,7 +144,7 @@ export class Watcher {
     if (this.isCaughtUp && mark === null) return null;
     const piece = this.#changes();
     if (this.position < history.end) return piece;
-    if (this.#unsent !== null) this.#addPage(piece, this.#unsent);
+    if (this.#unsent !== null) this.#addPage(piece);
     if (this.#unsent !== null || mark === null) return piece;
     this.#mark = null;
     return this.#event(piece, mark, eventIdOf(clusterId, store.appliedIndex));
@@ -151,17 +175,19 @@ export class Watcher {
     return piece;
   }
 
-  #addPage(piece: ResponseChunk, from: string): void {
+  #addPage(piece: ResponseChunk): void {
     const { prefix, exact } = this.#interest;
+    const range = this.#unsentRange;
     this.#unsent = null;
     if (exact) return this.#addState(piece, prefix);
     let left = PIECE_KEYS;
-    this.order.visit(from, (key) => {
-      if (!key.startsWith(prefix)) return false;
+    let last = null as string | null;
+    const isSorted = this.#order.visit(range, (key) => {
       if (piece.length >= PIECE_BYTES || left-- === 0) this.#unsent = key;
-      else this.#addState(piece, key);
+      else this.#addState(piece, (last = key));
       return this.#unsent === null;
     });
+    if (!isSorted) this.#unsent = last === null ? range.from : `${last}\0`;
   }
 
   #addState(piece: ResponseChunk, key: string): void {
@@ -187,7 +213,7 @@ export class Watcher {
 
   /** JSON has no line breaks, so no key or value can end the event. */
   #event(piece: ResponseChunk, name: string, id: string, item?: Item, moment?: string): ResponseChunk {
-    piece.text(`event: ${name}\nid: ${id}\ndata: `);
+    piece.text(headOf(name, id));
     return (item === undefined ? piece.text('{}') : piece.item(item, this.#keys.shared, moment)).text('\n\n');
   }
 

@@ -218,6 +218,21 @@ describe('a key listing', () => {
     },
   );
 
+  test.each([1, 3000])('is reversed within all bounds, with a common prefix of %i bytes', async (length) => {
+    const prefix = `r${length}:${'x'.repeat(length)}`;
+    const keys = ['', '1', '10', '2', '3', '4'].map((end) => prefix + end);
+    await run('MSET', ...[...keys, `r${length}:`, `r${length}:y`].flatMap((key) => [key, 'v']));
+    for (const [bounds, from, to] of [
+      ['', 0, 6],
+      [`gt=${prefix}1&lte=${prefix}3`, 2, 5],
+      [`gte=${prefix}1&lt=${prefix}3`, 1, 4],
+      [`gte=${prefix}3&lt=${prefix}1`, 0, 0],
+    ] as const)
+      expect(await keysOf(`prefix=${prefix}&reverse=true&limit=2&${bounds}`)).toEqual(
+        keys.slice(from, to).toReversed(),
+      );
+  });
+
   test('supports range bounds, and can include values', async () => {
     await run('MSET', 'o a', '1', 'o b', '22', 'o c', '3');
     expect(await keysOf('gt=o+a&lte=o%20c&limit=1')).toEqual(['o b', 'o c']);

@@ -128,17 +128,23 @@ test("a listing returns the keys of all shards in order, limited by its bounds a
   await Promise.all(keys.map((key) => put(key, key)));
   expect(await list('prefix=list:&limit=7')).toEqual(keys);
   expect(await list('gt=list:010&lte=list:030&limit=1')).toEqual(keys.slice(11, 31));
+  expect(await list('prefix=list:&limit=7&reverse=true')).toEqual(keys.toReversed());
+  expect(await list('gt=list:010&lte=list:030&limit=1&reverse=true')).toEqual(
+    keys.slice(11, 31).toReversed(),
+  );
   expect((await send(second, 'GET /v1/kv?prefix=list:&limit=3&values=true')).json['items']).toMatchObject(
     keys.slice(0, 3).map((key) => ({ key, value: key })),
   );
   const long = [HIGH, LOW].map((tag) => `long:${'x'.repeat(3000)}${tag}`);
   for (const key of long) await put(key, '');
   expect(await list('prefix=long:&limit=1')).toEqual(long);
+  expect(await list('prefix=long:&limit=1&reverse=true')).toEqual(long.toReversed());
 
   await run('ACL', 'SETUSER', 'few', 'on', '>secret', '+@all', '~list:*5');
   const headers = { authorization: `Basic ${btoa('few:secret')}` };
   const readable = keys.filter((key) => key.endsWith('5'));
   expect(await list('limit=3', headers)).toEqual(readable);
+  expect(await list('limit=3&reverse=true', headers)).toEqual(readable.toReversed());
   const { text } = await send(second, 'GET /v1/watch?prefix=&state=true', undefined, headers);
   expect(
     eventsOf(text)
@@ -148,6 +154,23 @@ test("a listing returns the keys of all shards in order, limited by its bounds a
   for (const node of sharded.nodes)
     expect((await send(node, `GET /v1/kv/${HIGH}`, undefined, headers)).status).toBe(403);
 });
+
+test.each(['spread:', `${LOW}skewed:`])(
+  'a page of %s is full, however its keys are distributed',
+  async (prefix) => {
+    const keys = numbered(prefix, 300);
+    await Promise.all(keys.map((key) => put(key, '', '?db=3')));
+    for (const reverse of [false, true]) {
+      const [query, expected] = [
+        `db=3&prefix=${prefix}&limit=200&reverse=${reverse}`,
+        reverse ? keys.toReversed() : keys,
+      ];
+      const { json } = await send(second, `GET /v1/kv?${query}`);
+      expect(json['items']).toMatchObject(expected.slice(0, 200).map((key) => ({ key })));
+      expect(await list(query)).toEqual(expected);
+    }
+  },
+);
 
 test('a watch can resume on any node after any of its events, or after a listing', async () => {
   const { eventId } = (await send(main, 'GET /v1/kv?prefix=on:')).json;
