@@ -5,12 +5,12 @@
 import { TombstoneMap } from '../../store/base/tombstone-map.ts';
 import type { History } from './history.ts';
 
-type Wake = (position: number) => void;
+export type Wake = (position: number) => void;
 
 export class WaitingWatchers {
   readonly #history: History;
   /** By the length of the prefix, and by the prefix. */
-  readonly #waiting = new Map<number, TombstoneMap<string, Wake[]>>();
+  readonly #waiting = new Map<number, TombstoneMap<string, Set<Wake>>>();
 
   constructor(history: History) {
     this.#history = history;
@@ -18,11 +18,22 @@ export class WaitingWatchers {
 
   /** Resolves to a position before which no new change concerns the prefix. */
   wait(prefix: string): Promise<number> {
-    const prefixes = this.#waiting.get(prefix.length) ?? new TombstoneMap<string, Wake[]>();
-    const wakes = prefixes.get(prefix) ?? [];
-    this.#waiting.set(prefix.length, prefixes.set(prefix, wakes));
+    return new Promise((resolve) => this.add(prefix, resolve));
+  }
+
+  /** Like {@link wait}, but calls `wake` at once, possibly in the middle of a command. */
+  add(prefix: string, wake: Wake): void {
+    const prefixes = this.#waiting.get(prefix.length) ?? new TombstoneMap<string, Set<Wake>>();
+    this.#waiting.set(prefix.length, prefixes.set(prefix, (prefixes.get(prefix) ?? new Set()).add(wake)));
     this.#history.onChange = this.#changed;
-    return new Promise((resolve) => wakes.push(resolve));
+  }
+
+  /** Wakes one waiting watcher. */
+  wake(prefix: string, wake: Wake): void {
+    const wakes = this.#waiting.get(prefix.length)?.get(prefix);
+    wakes?.delete(wake);
+    if (wakes?.size === 0) this.#remove(prefix);
+    wake(this.#history.end);
   }
 
   wakeAll(position: number = this.#history.end): void {
@@ -40,8 +51,14 @@ export class WaitingWatchers {
       const wakes = prefixes.get(prefix);
       if (wakes === undefined) continue;
       for (const wake of wakes) wake(position);
-      prefixes.delete(prefix);
-      if (prefixes.size === 0) this.#waiting.delete(length);
+      this.#remove(prefix);
     }
   };
+
+  #remove(prefix: string): void {
+    const prefixes = this.#waiting.get(prefix.length);
+    prefixes?.delete(prefix);
+    if (prefixes?.size === 0) this.#waiting.delete(prefix.length);
+    if (this.#waiting.size === 0) this.#history.onChange = null;
+  }
 }

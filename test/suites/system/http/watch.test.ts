@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import { EventSource } from 'undici';
@@ -131,6 +132,33 @@ test('a stalled reader that falls too far behind gets a reset and then the curre
     if (change.type === 'set' && change.value === 'last') break;
   }
   expect(seen.slice(-2)).toEqual(['reset', 'set']);
+});
+
+test.each(['1.0', '1.1'])(
+  'an idle watcher over HTTP/%s gets progress, and then its change',
+  async (version) => {
+    const socket = connect(node.httpPort, '127.0.0.1').setEncoding('latin1');
+    onTestFinished(() => void socket.destroy());
+    let text = '';
+    socket.on('data', (data: string) => (text += data));
+    socket.write(`GET /v1/watch?key=idle&reset=false HTTP/${version}\r\nhost: localhost\r\n\r\n`);
+    const ids = () => new Set(Array.from(text.matchAll(/event: progress\nid: (.*)\n/g), ([, id]) => id));
+    await waitFor('progress', () => ids().size > 0);
+    await run('INCR', 'other');
+    await waitFor('progress at a later position', () => ids().size > 1);
+    await run('SET', 'idle', version);
+    await waitFor('the change', () => text.includes(`"value":"${version}"`));
+    expect(/\n\n\r\n[\da-f]+\r\nevent: progress/.test(text)).toBe(version === '1.1');
+  },
+);
+
+test('an idle stream ends when its user is disabled', async () => {
+  await run('ACL', 'SETUSER', 'bob', 'on', '>pw', '+@all', '~*');
+  const stream = await open(node, 'GET /v1/watch?key=quiet', undefined, {
+    authorization: `Basic ${btoa('bob:pw')}`,
+  });
+  await run('ACL', 'SETUSER', 'bob', 'off');
+  expect(await readAll(stream)).toContain('event: ready');
 });
 
 test('a stream ends when its user is disabled', async () => {
