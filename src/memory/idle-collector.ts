@@ -3,8 +3,8 @@
  * allocates, so an idle node would keep the memory of its last requests and of deleted keys.
  *
  * A node compacts packed values, streams, bitmaps, HyperLogLogs and Bloom filters, so the memory of deleted
- * ones is free for values of any type. The library does not compact them. The changes for watchers and the
- * index of keys are released later: eleven idle minutes after a listing over HTTP.
+ * ones is free for values of any type. The library does not compact them. The changes for watchers are
+ * released later: eleven idle minutes after a listing over HTTP. So is the index of keys, if memory is short.
  */
 import { collect, collectSoon, heapUse } from './heap.ts';
 import { residentBytes } from './process-memory.ts';
