@@ -22,6 +22,7 @@ const OFFLINE = [
   'check',
   'recover',
   'restore',
+  'history',
   'backup verify',
   'backup list',
 ];
@@ -79,11 +80,12 @@ describe.each(treeOf(program()))('kvorum %s', (path, command) => {
 
   if (isGroup || OFFLINE.includes(path)) return;
 
+  // The `--user` of `undo` selects changes.
   test('has the options for addresses, passwords and TLS', () => {
     expect(command.options).toEqual(
       expect.arrayContaining(
-        withTargetOptions(new Command()).options.map(({ flags, description }) =>
-          expect.objectContaining({ flags, description }),
+        withTargetOptions(new Command(), path === 'undo' ? '--login' : '--user').options.map(
+          ({ flags, description }) => expect.objectContaining({ flags, description }),
         ),
       ),
     );

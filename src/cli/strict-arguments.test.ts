@@ -6,6 +6,7 @@ import { program } from './program.ts';
 import { clientTargetOf } from './target/target.ts';
 
 const REPEATABLE = ['--url', '--tls-name', '--skip', '--empty'];
+const SELECTORS = ['--user', '--client', '--command', '--key', '--prefix'];
 
 function treeOf(command: Command, path: readonly string[] = []): [string, Command][] {
   const below = command.commands.flatMap((verb) => treeOf(verb, [...path, verb.name()]));
@@ -33,7 +34,7 @@ describe.each(treeOf(program()).filter(([path]) => path !== 'serve'))('kvorum %s
     for (const { long = '', argChoices = ['2', '3'] } of options) {
       const [first = '', second = ''] = argChoices;
       expect(await parse(...words, `${long}=`), long).toMatch(/is empty|is invalid/);
-      if (!REPEATABLE.includes(long))
+      if (!REPEATABLE.includes(long) && !(['history', 'undo'].includes(path) && SELECTORS.includes(long)))
         expect(await parse(...words, long, first, long, second)).toContain(`${long} is given twice`);
     }
     const [argument, ...others] = command.registeredArguments;

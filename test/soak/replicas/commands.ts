@@ -59,6 +59,7 @@ const others: Group = {
     (source) => ['SWAPDB', '0', source.pick(['0', '1'])],
     (source) => ['EXPIREAT', source.key(), moment(source), ...condition(source)],
     (source) => ['PEXPIREAT', source.key(), `${moment(source)}000`, ...condition(source)],
+    (source) => ['KVORUM.UNDO', source.member()],
     (source) => [source.pick(['PUBLISH', 'SPUBLISH']), source.member(), source.value()],
     (source) => (source.chance(0.1) ? [source.pick(['FLUSHALL', 'FLUSHDB'])] : ['RANDOMKEY']),
 

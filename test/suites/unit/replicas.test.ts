@@ -26,6 +26,7 @@ test('the workload of the replica consistency test includes every write command'
   };
   const groups = await replicatedGroups();
   const source = new Source(1);
-  for (let scenes = 0; scenes < 5000; scenes += 1) await play(source, caller, groups);
+  // Some commands, such as FLUSHALL, are rare.
+  for (let scenes = 0; scenes < 50_000 && missing.size > 0; scenes += 1) await play(source, caller, groups);
   expect([...missing], 'add these to test/differential/groups or test/soak/replicas/commands.ts').toEqual([]);
 });
