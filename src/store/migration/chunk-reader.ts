@@ -32,7 +32,7 @@ const SCANNED_KEYS_MAX = 4096;
 /**
  * Limit of keys that the scan copies per chunk, because small keys cost far more than their size suggests.
  */
-const COPIED_KEYS_MAX = 512;
+const COPIED_KEYS_MAX = 1024;
 /** Overhead that each key adds to the size of a chunk. */
 const KEY_COST_BYTES = 100;
 
@@ -150,6 +150,7 @@ export class ChunkReader {
         if (this.#isFull || looks >= SCANNED_KEYS_MAX || keys >= COPIED_KEYS_MAX) return progress;
         looks += table.sizeOf(bucket);
         const after = database === from.database && bucket === from.bucket ? from.after : null;
+        table.packed?.prefetchBucket(bucket);
         const entries = table
           .entriesOf(bucket)
           .filter(({ key }) => moving[keySlot(key)] === 1 && (after === null || key > after))

@@ -202,7 +202,8 @@ export function sweep({ databases, shard }: Context, state: ShardState, keys: nu
         return;
       }
       looks += table.sizeOf(bucket);
-      for (const key of table.sortedKeysOf(bucket)) if (needed[keySlot(key)] === 0) keyspace.delete(key);
+      const foreign = table.keysBetween(bucket, '', null).filter((key) => needed[keySlot(key)] === 0);
+      for (const key of foreign.sort()) keyspace.delete(key);
     }
   }
   state.sweep = null;

@@ -47,7 +47,7 @@ const WAITS_FOR_MEMORY = 'memory on the new owner';
  * Keys per `sweep` entry, which deletes keys of slots that this shard does not own. Requests are blocked
  * while such an entry is applied, which takes a few ms.
  */
-const SWEEP_BATCH_KEYS = 1024;
+const SWEEP_BATCH_KEYS = 2048;
 const CHUNK_MS_MAX = 3000;
 const RETRY_MS = 20;
 const WAIT_MS = 100;
