@@ -1,9 +1,10 @@
 /** Counts the records and keys of an import for its summary, and finds records that repeat a key. */
-import { createHash } from 'node:crypto';
 import { counted } from './plurals.ts';
 import type { ImportFormat, ReadCommand } from '../formats/format.ts';
 import { databasesOf } from '../formats/replay/databases.ts';
 import { hasArity } from '../store/arity.ts';
+import { fnv1a } from '../store/base/fnv.ts';
+import { absorb, finish } from '../store/base/word-hash.ts';
 import { keyReferences } from '../store/key-specs.ts';
 import { dataCommandOf } from '../store/table.ts';
 
@@ -18,8 +19,11 @@ export class Tally {
   /** What a record, which sets one key, is called. Null for logs, in which keys are expected to repeat. */
   readonly unit: 'row' | 'record' | null;
   readonly #keysMax: number;
-  /** An open-addressing table of 64-bit hashes, because the names might not fit into memory. 0 is free. */
-  #hashes = new BigUint64Array(1024);
+  /**
+   * An open-addressing table of pairs of 32-bit hashes, because the names might not fit into memory. A slot
+   * whose second hash is 0 is free.
+   */
+  #hashes = new Int32Array(2048);
   #keys = 0;
   #hasOverflowed = false;
   #records = 0;
@@ -70,25 +74,37 @@ export class Tally {
 
   /** Returns whether the key is new. */
   #add(database: number, key: string): boolean {
-    const digest =
-      BigInt(`0x${createHash('sha1').update(`${database} ${key}`).digest('hex').slice(0, 16)}`) || 1n;
-    const at = this.#positionOf(digest);
-    if (this.#hashes[at] === digest) return false;
+    const first = finish(absorb(database, key));
+    const second = fnv1a(key) || 1;
+    const at = this.#positionOf(first, second);
+    if (this.#hashes[at + 1] !== 0) return false;
     this.#hasOverflowed = this.#keys === this.#keysMax;
     if (this.#hasOverflowed) return true;
-    this.#hashes[at] = digest;
-    if (++this.#keys > LOAD_FACTOR_MAX * this.#hashes.length) {
-      const old = this.#hashes;
-      this.#hashes = new BigUint64Array(2 * old.length);
-      for (const each of old) if (each !== 0n) this.#hashes[this.#positionOf(each)] = each;
-    }
+    this.#put(at, first, second);
+    if (2 * ++this.#keys > LOAD_FACTOR_MAX * this.#hashes.length) this.#grow();
     return true;
   }
 
-  #positionOf(digest: bigint): number {
+  #put(at: number, first: number, second: number): void {
+    this.#hashes[at] = first;
+    this.#hashes[at + 1] = second;
+  }
+
+  #grow(): void {
+    const old = this.#hashes;
+    this.#hashes = new Int32Array(2 * old.length);
+    for (let at = 0; at < old.length; at += 2) {
+      const first = old[at] ?? 0;
+      const second = old[at + 1] ?? 0;
+      if (second !== 0) this.#put(this.#positionOf(first, second), first, second);
+    }
+  }
+
+  #positionOf(first: number, second: number): number {
     const hashes = this.#hashes;
-    let at = Number(BigInt.asUintN(30, digest)) % hashes.length;
-    while (hashes[at] !== 0n && hashes[at] !== digest) at = (at + 1) % hashes.length;
+    const mask = hashes.length - 1;
+    let at = (first << 1) & mask;
+    while (hashes[at + 1] !== 0 && (hashes[at] !== first || hashes[at + 1] !== second)) at = (at + 2) & mask;
     return at;
   }
 }
