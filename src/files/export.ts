@@ -82,14 +82,14 @@ export async function replaceFile(
 }
 
 /**
- * Encodes all entries and returns their number. `leaveOut` is called for every entry that the format can't
- * represent; unless it throws, the entry is skipped. When this function rejects, the sink has discarded its
- * output.
+ * Encodes all entries, which may come in runs, and returns their number. `leaveOut` is called for every entry
+ * that the format can't represent; unless it throws, the entry is skipped. When this function rejects, the
+ * sink has discarded its output.
  */
 export async function writeEntries(
   sink: Sink,
   encoder: Encoder,
-  entries: Iterable<Entry> | AsyncIterable<Entry>,
+  entries: Iterable<Entry> | AsyncIterable<Iterable<Entry>>,
   leaveOut: (refused: Unrepresentable) => void,
 ): Promise<number> {
   let written = 0;
@@ -97,25 +97,26 @@ export async function writeEntries(
   let waitingBytes = encoder.head.length;
   let met = 0;
   return orDiscard(sink, async () => {
-    for await (const entry of entries) {
-      if (++met % ENTRIES_PER_TURN === 0) await nextTurn();
-      let encoded: Buffer;
-      try {
-        if (entry.kind === 'leased') throw new Unrepresentable(describeLeased(entry.key));
-        encoded = encoder.entry(entry);
-      } catch (error) {
-        if (!(error instanceof Unrepresentable)) throw error;
-        leaveOut(error);
-        continue;
+    for await (const run of Symbol.asyncIterator in entries ? entries : [entries])
+      for (const entry of run) {
+        if (++met % ENTRIES_PER_TURN === 0) await nextTurn();
+        let encoded: Buffer;
+        try {
+          if (entry.kind === 'leased') throw new Unrepresentable(describeLeased(entry.key));
+          encoded = encoder.entry(entry);
+        } catch (error) {
+          if (!(error instanceof Unrepresentable)) throw error;
+          leaveOut(error);
+          continue;
+        }
+        written++;
+        waiting.push(encoded);
+        waitingBytes += encoded.length;
+        if (waitingBytes < CHUNK_BYTES) continue;
+        await sink.write(Buffer.concat(waiting));
+        waiting = [];
+        waitingBytes = 0;
       }
-      written++;
-      waiting.push(encoded);
-      waitingBytes += encoded.length;
-      if (waitingBytes < CHUNK_BYTES) continue;
-      await sink.write(Buffer.concat(waiting));
-      waiting = [];
-      waitingBytes = 0;
-    }
     const { tail, head } = encoder.end();
     await sink.write(Buffer.concat([...waiting, tail]));
     await sink.finish(head);

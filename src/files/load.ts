@@ -4,7 +4,8 @@
  *
  * A file is read twice. The first pass checks every byte, compares checksums and decodes values, but changes
  * nothing. Only a valid file is read again for its commands. So a corrupt file leaves the store unchanged.
- * If the target has data, another pass in between looks for keys that the file would overwrite.
+ * If the target has data, another pass in between looks for keys that the file would overwrite. If the caller
+ * has memory for the commands of the first pass, the later ones use these instead of the file.
  */
 import { existsSync } from 'node:fs';
 import { splitCommand } from '../formats/commands.ts';
@@ -22,11 +23,14 @@ import { type Choice, DatabaseChoice, runsAnywhere } from '../formats/replay/dat
 import { DeletedPending } from '../formats/replay/deleted-pending.ts';
 import { PostponedExpiries, RELEASING } from '../formats/replay/postponed-expiries.ts';
 import { isAlreadyRecorded, ProducerReplay } from '../formats/replay/producers.ts';
+import { flatMapRuns, type Runs } from '../formats/runs.ts';
 import { bySlot } from '../formats/replay/slots.ts';
 import { DryRun } from '../formats/replay/trial.ts';
 import { inUsualForm } from '../formats/replay/usual-forms.ts';
-import { BATCH_COMMANDS_MAX, inBatchesOf } from './batches.ts';
+import { toBuffer } from '../store/base/bytes.ts';
+import { BATCH_COMMANDS_MAX, batchesOfRuns, inBatchesOf } from './batches.ts';
 import { CommandError, StoreError } from './errors.ts';
+import { KeptCommands } from './kept-commands.ts';
 import {
   describePosition,
   inputOf,
@@ -84,6 +88,8 @@ export interface Taking {
   readonly lossy: boolean;
   /** Whether to leave out an incomplete command at the end of a log, which a crash can cause. */
   readonly tornEnd: boolean;
+  /** Memory for keeping the checked commands. Default: none. */
+  readonly keptBytesMax?: number;
 }
 
 /** Omitted items: the first few by name, and the total number. */
@@ -128,10 +134,12 @@ export interface CheckedSource extends Source {
   readonly databases: readonly number[];
   /** Whether the file changes function libraries, or flushes all databases. */
   readonly hasKeylessWrites: boolean;
-  /** What the data counts as in kvorum; 0 if the target has no known limit. */
-  readonly dataBytes: number;
+  /** A quick upper estimate of {@link dataBytesOf}; 0 if the target has no known limit. */
+  readonly dataBytesMax: number;
   /** Number of bytes of an incomplete command at the end of the file, which are left out. */
   readonly torn: number;
+  /** The commands of each part; empty unless those of all parts have fitted into memory. */
+  readonly kept: ReadonlyMap<Part, KeptCommands>;
 }
 
 /** A batch of commands, all from one of the source's files. */
@@ -235,16 +243,25 @@ function withoutMaps(reply: unknown): unknown {
 export async function firstOverwrite(whole: CheckedSource, check: OverwriteCheck): Promise<string | null> {
   if (whole.abilities.bySlot !== true && !whole.hasKeylessWrites && (await check.areEmpty(whole.databases)))
     return null;
-  const pass = new Pass(whole, whole.taking, whole.abilities, whole.now);
-  for (const part of whole.parts) {
-    const found = await check
-      .firstIn(pass.commandsOf(part, false, () => {}))
-      .catch(async (error: unknown) => {
-        throw await located(error, part, CHANGED);
-      });
+  for (const [part, runs] of laterPass(whole)) {
+    const found = await check.firstIn(runs).catch(async (error: unknown) => {
+      throw await located(error, part, CHANGED);
+    });
     if (found !== null) return found;
   }
   return null;
+}
+
+/** Reads the file once more, and returns what its data counts as in kvorum. */
+export async function dataBytesOf(whole: CheckedSource): Promise<number> {
+  const memory = new MemoryEstimate();
+  for (const [part, runs] of laterPass(whole))
+    try {
+      for await (const run of runs) for (const command of run) memory.add(command);
+    } catch (error) {
+      throw await located(error, part, CHANGED);
+    }
+  return memory.bytes;
 }
 
 /**
@@ -257,7 +274,7 @@ export async function restoreExpiryTimes(
   run: (batch: Batch) => Promise<void>,
 ): Promise<string> {
   try {
-    if (part !== undefined) for await (const batch of inBatches(part, held.abandon())) await run(batch);
+    if (part !== undefined) for await (const batch of inBatches(part, [held.abandon()])) await run(batch);
     return '';
   } catch {
     return '; expiry times that were moved 1,100 years ahead for the import could not be put back: delete the imported keys, and import again';
@@ -301,16 +318,22 @@ export async function checkSource(
   const records = hasDatabases(format) || format === 'kvlg' ? null : new Tally({ format, appendOnly: false });
   let hasKeylessWrites = false;
   const memory = typeof abilities.freeBytes === 'number' ? new MemoryEstimate() : null;
+  const budget = { bytes: taking.keptBytesMax ?? 0 };
+  const kept = new Map<Part, KeptCommands>();
   for (const part of parts) {
+    const commands = new KeptCommands(budget);
+    kept.set(part, commands);
     try {
       let read = 0;
-      for await (const command of pass.commandsOf(part, true, advance)) {
-        memory?.add(command);
-        records?.count(command);
-        hasKeylessWrites ||= runsAnywhere(command.args);
-        if (++read % BATCH_COMMANDS_MAX === 0) await nextTurn();
-        advance(0, 1);
-      }
+      for await (const run of pass.commandsOf(part, true, advance))
+        for (const command of run) {
+          commands.add(command);
+          memory?.addAtMost(command);
+          records?.count(command);
+          hasKeylessWrites ||= runsAnywhere(command.args);
+          if (++read % BATCH_COMMANDS_MAX === 0) await nextTurn();
+          advance(0, 1);
+        }
     } catch (error) {
       // Only the last file of a multi-part append-only file can be incomplete after a crash.
       const mayBeTorn =
@@ -367,8 +390,9 @@ export async function checkSource(
     skipped,
     databases: [...counts.keys()],
     hasKeylessWrites,
-    dataBytes: memory?.bytes ?? 0,
+    dataBytesMax: memory?.bytes ?? 0,
     torn: 0,
+    kept: budget.bytes >= 0 ? kept : new Map(),
   };
 }
 
@@ -439,7 +463,7 @@ class Pass {
     this.#abilities = abilities;
   }
 
-  async *commandsOf(part: Part, check: boolean, advance: Advance): AsyncGenerator<ReadCommand> {
+  async *commandsOf(part: Part, check: boolean, advance: Advance): AsyncGenerator<Iterable<ReadCommand>> {
     const reading: ReaderOptions = {
       ...this.#source.text,
       check,
@@ -464,8 +488,9 @@ class Pass {
     };
     const input = inputOf(part, (bytes) => advance(bytes, 0));
     try {
-      for await (const read of readFormat(this.#source.format, input, reading))
-        for (const command of this.#forTarget(read, reading)) yield command;
+      yield* flatMapRuns(readFormat(this.#source.format, input, reading), (read) =>
+        this.#forTarget(read, reading),
+      );
     } finally {
       await input.close();
     }
@@ -475,7 +500,11 @@ class Pass {
     const { offset } = read;
     const { leaveOut } = reading;
     if (read.args[0] === 'RESTORE-ASKING') reading.warn?.(RESHARDED, offset);
-    const placed = this.databases.route({ ...read, args: inUsualForm(read.args, this.appendOnly) });
+    const placed = this.databases.route({
+      args: inUsualForm(read.args, this.appendOnly),
+      database: read.database,
+      offset,
+    });
     if (placed === null) return;
     if (typeof placed === 'string') return leaveOut(`${described(read.args)}, which ${placed}`, offset);
     const warning = this.appendOnly && reading.check ? this.#deletedPending.warningFor(read.args) : null;
@@ -493,6 +522,17 @@ class Pass {
   }
 }
 
+/** Yields the parts of a checked source with their commands, which must be read in order. */
+function* laterPass(whole: CheckedSource, advance: Advance = () => {}): Generator<[Part, Runs<ReadCommand>]> {
+  const pass = new Pass(whole, whole.taking, whole.abilities, whole.now);
+  for (const part of whole.parts)
+    yield [
+      part,
+      whole.kept.get(part)?.runs(part.end, (bytes) => advance(bytes, 0)) ??
+        pass.commandsOf(part, false, advance),
+    ];
+}
+
 /**
  * Performs the second pass. Yields the commands in order, in batches of limited size. Rejects with a
  * `StoreError` if the file has changed since the first pass.
@@ -503,19 +543,18 @@ export async function* batchesOf(
   held: PostponedExpiries = new PostponedExpiries(Date.now()),
 ): AsyncGenerator<Batch> {
   const { parts, abilities } = whole;
-  const pass = new Pass(whole, whole.taking, abilities, whole.now);
   const holds = whole.appendOnly && canPostponeExpiry(abilities);
-  for (const part of parts) {
+  for (const [part, commands] of laterPass(whole, advance)) {
     try {
-      const commands = pass.commandsOf(part, false, advance);
-      for await (const batch of inBatches(part, holds ? holding(commands, held) : commands)) {
+      const holding = holds ? flatMapRuns(commands, (command) => held.hold(command)) : commands;
+      for await (const batch of inBatches(part, holding)) {
         yield batch;
         held.settle();
       }
     } catch (error) {
       throw await located(error, part, CHANGED);
     }
-    if (part === parts.at(-1)) yield* inBatches(part, held.release(part.end));
+    if (part === parts.at(-1)) yield* inBatches(part, [held.release(part.end)]);
   }
 }
 
@@ -523,16 +562,6 @@ export function canPostponeExpiry({ objection }: TargetCapabilities): boolean {
   return RELEASING.every((args) => objection(args) === null);
 }
 
-async function* holding(
-  commands: AsyncIterable<ReadCommand>,
-  held: PostponedExpiries,
-): AsyncGenerator<ReadCommand> {
-  for await (const command of commands) for (const each of held.hold(command)) yield each;
-}
-
-async function* inBatches(
-  part: Part,
-  all: Iterable<ReadCommand> | AsyncIterable<ReadCommand>,
-): AsyncGenerator<Batch> {
-  for await (const commands of inBatchesOf(all)) yield { part, commands };
+async function* inBatches(part: Part, runs: Runs<ReadCommand>): AsyncGenerator<Batch> {
+  for await (const commands of batchesOfRuns(runs)) yield { part, commands };
 }

@@ -7,6 +7,7 @@ import { hasKeys } from '../store/key-specs.ts';
 import { noReply } from '../store/reply.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { dataCommandOf } from '../store/table.ts';
+import { bytesOf } from '../store/types/value.ts';
 
 /** The store is then replaced by an empty one, so a later change to one of its keys counts as a new key. */
 const STORE_BYTES_MAX: number = 16 * 2 ** 20;
@@ -17,6 +18,15 @@ export class MemoryEstimate {
 
   get bytes(): number {
     return this.#earlierBytes + this.#store.bytes;
+  }
+
+  /**
+   * Like `add`, but counts a plain SET as a new key without running it. That is faster, and may count more.
+   */
+  addAtMost(read: ReadCommand): void {
+    const [name, key = '', value = ''] = read.args;
+    if (name === 'SET') this.#earlierBytes += bytesOf(key, value);
+    else this.add(read);
   }
 
   add({ args, database }: ReadCommand): void {

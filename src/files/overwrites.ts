@@ -9,6 +9,7 @@ import { type Command, requestBytes } from '../formats/commands.ts';
 import { quoted, type ReadCommand } from '../formats/format.ts';
 import { checkOwnCommand } from '../formats/replay/checks.ts';
 import { databasesOf } from '../formats/replay/databases.ts';
+import type { Runs } from '../formats/runs.ts';
 import { hasArity } from '../store/arity.ts';
 import { DATABASES_MAX, FORMAT_MAX } from '../store/entry-format.ts';
 import { keyReferences } from '../store/key-specs.ts';
@@ -51,16 +52,17 @@ export class OverwriteCheck {
   }
 
   /** Returns the first objection to the commands, as the predicate of a sentence; null if there is none. */
-  async firstIn(commands: Iterable<ReadCommand> | AsyncIterable<ReadCommand>): Promise<string | null> {
+  async firstIn(commands: Runs<ReadCommand>): Promise<string | null> {
     let lastKey: string | undefined;
-    for await (const command of commands) {
-      const [, key] = command.args;
-      const isFull = this.#batch.size >= BATCH_COMMANDS_MAX || this.#bytes >= BATCH_BYTES_MAX;
-      const endsBatch = key === lastKey ? this.#bytes >= VALUE_BYTES_MAX : isFull;
-      lastKey = key;
-      const found = (endsBatch ? await this.#checkBatch() : null) ?? (await this.#add(command));
-      if (found !== null) return found;
-    }
+    for await (const run of commands)
+      for (const command of run) {
+        const [, key] = command.args;
+        const isFull = this.#batch.size >= BATCH_COMMANDS_MAX || this.#bytes >= BATCH_BYTES_MAX;
+        const endsBatch = key === lastKey ? this.#bytes >= VALUE_BYTES_MAX : isFull;
+        lastKey = key;
+        const found = (endsBatch ? await this.#checkBatch() : null) ?? (await this.#add(command));
+        if (found !== null) return found;
+      }
     return this.#checkBatch();
   }
 

@@ -118,9 +118,15 @@ export function* withProducers(restore: Command, value: Value): Generator<Comman
 
 /** Returns the size of a command in RESP, in bytes. */
 export function requestBytes(args: Command): number {
-  let bytes = 3 + String(args.length).length;
-  for (const { length } of args) bytes += length + 5 + String(length).length;
+  let bytes = 3 + digitsOf(args.length);
+  for (const { length } of args) bytes += length + 5 + digitsOf(length);
   return bytes;
+}
+
+function digitsOf(count: number): number {
+  let digits = 1;
+  for (let limit = 10; count >= limit; limit *= 10) digits++;
+  return digits;
 }
 
 /** Splits a large command into smaller ones with the same effect; otherwise returns the command itself. */
@@ -150,12 +156,13 @@ export function restoreCommand(
   return ['RESTORE', key, String(expiresAt ?? 0), dump, 'REPLACE', 'ABSTTL', ...options];
 }
 
+export function setCommand(key: string, text: string, expiresAt: number | null): Command {
+  return expiresAt === null ? ['SET', key, text] : ['SET', key, text, 'PXAT', String(expiresAt)];
+}
+
 export function* stringCommands(key: string, text: string, expiresAt: number | null): Generator<Command> {
   const first = text.slice(0, STRING_CHUNK_BYTES);
-  if (first.length === text.length) {
-    yield expiresAt === null ? ['SET', key, text] : ['SET', key, text, 'PXAT', String(expiresAt)];
-    return;
-  }
+  if (first.length === text.length) return yield setCommand(key, text, expiresAt);
   yield ['SET', key, first];
   for (let at = first.length; at < text.length; at += STRING_CHUNK_BYTES)
     yield ['APPEND', key, text.slice(at, at + STRING_CHUNK_BYTES)];

@@ -21,8 +21,8 @@ async function commandsIn(format: Format, bytes: Buffer): Promise<(readonly stri
   }
   const commands = [];
   const reading = { check: true, leaveOut: expect.unreachable, warn: expect.unreachable };
-  for await (const { args } of readFormat(format, new Input('a file', chunks()), reading))
-    commands.push(args);
+  for await (const run of readFormat(format, new Input('a file', chunks()), reading))
+    for (const { args } of run) commands.push(args);
   return commands;
 }
 

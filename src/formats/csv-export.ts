@@ -26,7 +26,7 @@ import {
   type TextOptions,
   Unrepresentable,
 } from './format.ts';
-import { MARK, utf8Of } from './text.ts';
+import { MARK, toText, utf8Of } from './text.ts';
 
 /** The delimiters that an import detects automatically. */
 export const DELIMITERS: readonly string[] = [',', ';', '\t', '|'];
@@ -52,7 +52,7 @@ export function isEscapedFormula(cell: string): boolean {
 }
 
 export function inQuotes(cell: string): string {
-  return `"${cell.replaceAll('"', '""')}"`;
+  return `"${cell.includes('"') ? cell.replaceAll('"', '""') : cell}"`;
 }
 
 /** Returns the header as an export writes it, without its line end. */
@@ -62,7 +62,7 @@ export function exportedHeader([key = '', ...others]: readonly string[], delimit
 
 /** Whether a column's name matches the given one. Letter case and surrounding spaces are ignored. */
 export function isNamed(cell: string, name: string): boolean {
-  const plain = (bytes: string): string => Buffer.from(bytes, 'latin1').toString().trim().toLowerCase();
+  const plain = (bytes: string): string => toText(bytes).trim().toLowerCase();
   return plain(cell) === plain(name);
 }
 

@@ -8,7 +8,6 @@
  * case-insensitive, and spaces around them are ignored, but the file is rejected if the column's cells have
  * such spaces too. Other cells are stored exactly as they are written.
  */
-import { isUtf8 } from 'node:buffer';
 import type { CsvError } from 'csv-parse';
 import {
   DELIMITERS,
@@ -20,7 +19,8 @@ import {
 } from './csv-export.ts';
 import { listed, quoted, type ReadCommand, type ReaderOptions, type TextOptions } from './format.ts';
 import type { Input } from './input.ts';
-import { MARK, NOT_UTF8, skipMark, utf8Of } from './text.ts';
+import { flatMapRuns } from './runs.ts';
+import { isUtf8Text, MARK, NOT_UTF8, skipMark, utf8Of } from './text.ts';
 
 const FIRST_ROW_BYTES: number = 1024 * 1024;
 const LINE_ENDS = ['\r\n', '\n', '\r'];
@@ -81,12 +81,12 @@ interface Table extends Columns {
   readonly padded: readonly boolean[];
 }
 
-export async function* readCsv(input: Input, reading: ReaderOptions): AsyncGenerator<ReadCommand> {
+export async function* readCsv(input: Input, reading: ReaderOptions): AsyncGenerator<Iterable<ReadCommand>> {
   if (await input.atEnd()) return;
   await input.read(skipMark);
   const delimiter = await delimiterOf(input, reading);
   let table: Table | null = null;
-  for await (const row of rowsOf(input, delimiter, reading)) {
+  yield* flatMapRuns(rowsOf(input, delimiter, reading), (row) => {
     const { cells, raw, offset } = row;
     const reject = (reason: string): never => input.reject(reason, offset);
     const isHeader = table === null && reading.header !== false;
@@ -94,7 +94,7 @@ export async function* readCsv(input: Input, reading: ReaderOptions): AsyncGener
     if (raw.startsWith(MARK_TEXT)) reject('two byte order marks in a row; remove them');
     if (!table.knowsQuoting && delimiter === '\t' && cells.some((cell) => mayHoldRows(cell, delimiter)))
       reject(SWALLOWED_ROWS);
-    if (isHeader) continue;
+    if (isHeader) return [];
     if (reading.header !== false && repeatsHeader(row, table))
       reject('the header is repeated; remove this row');
     if (table.padded.some((isAmbiguous, at) => isAmbiguous && isPadded(cells[at] ?? '', raw)))
@@ -105,8 +105,8 @@ export async function* readCsv(input: Input, reading: ReaderOptions): AsyncGener
       reading.warn?.(KEPT_APOSTROPHE, offset);
     if (reading.check && mayHaveSwallowedRows(row, table)) reading.warn?.(SWALLOWED_ROWS, offset);
     const values = table.unescapes ? cells.map(unescapeFormula) : cells;
-    for (const args of commandsFor(values, table, reject)) yield { args, database: 0, offset };
-  }
+    return commandsFor(values, table, reject).map((args) => ({ args, database: 0, offset }));
+  });
 }
 
 function tableOf(
@@ -211,7 +211,7 @@ async function delimiterOf(input: Input, options: TextOptions): Promise<string> 
 }
 
 /** Yields the rows that are not empty. */
-async function* rowsOf(input: Input, delimiter: string, options: TextOptions): AsyncGenerator<Row> {
+async function* rowsOf(input: Input, delimiter: string, options: TextOptions): AsyncGenerator<Iterable<Row>> {
   const { parse } = await import('csv-parse');
   const base = input.offset;
   let offset = base;
@@ -236,15 +236,14 @@ async function* rowsOf(input: Input, delimiter: string, options: TextOptions): A
   function* taken(error: unknown): Generator<Row> {
     for (const row of parsed.splice(0)) {
       const { record: cells, raw } = row;
-      if (!cells.every((cell) => isUtf8(Buffer.from(cell, 'latin1')))) input.reject(NOT_UTF8, row.offset);
+      if (!cells.every(isUtf8Text)) input.reject(NOT_UTF8, row.offset);
       if (relaxed && cells.some((cell) => isGarbled(cell, raw))) input.reject(TEXT_AFTER_QUOTE, row.offset);
       if (!cells.every((cell) => isEmpty(cell, raw))) yield { cells, raw, offset: row.offset };
     }
     if (error) input.reject(REASONS[(error as CsvError).code] ?? (error as Error).message, offset);
   }
-  for await (const chunk of input.rest())
-    yield* taken(await new Promise((done) => parser.write(chunk, done)));
-  yield* taken(await new Promise((done) => parser.end(done)));
+  for await (const chunk of input.rest()) yield taken(await new Promise((done) => parser.write(chunk, done)));
+  yield taken(await new Promise((done) => parser.end(done)));
 }
 
 /**

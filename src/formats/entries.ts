@@ -25,7 +25,7 @@ import {
   Unrepresentable,
   entryEncoder,
 } from './format.ts';
-import type { Cursor, Input } from './input.ts';
+import { type Cursor, END, type Input } from './input.ts';
 
 const BINARY_MAGIC = 0x004b_56db;
 const BINARY_VERSION = 1;
@@ -37,7 +37,7 @@ const ENTRIES_MAX = 0xffff_ffff;
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
-export async function* readBinary(input: Input): AsyncGenerator<ReadCommand> {
+export async function* readBinary(input: Input): AsyncGenerator<Iterable<ReadCommand>> {
   const { count, littleEndian } = await input.read((cursor) => {
     const magic = cursor.u32('the magic number 00 4b 56 db');
     const little = magic === 0xdb56_4b00;
@@ -56,7 +56,7 @@ export async function* readBinary(input: Input): AsyncGenerator<ReadCommand> {
   yield* readEntries(input, count, littleEndian);
 }
 
-export async function* readSnapshot(input: Input): AsyncGenerator<ReadCommand> {
+export async function* readSnapshot(input: Input): AsyncGenerator<Iterable<ReadCommand>> {
   const count = await input.read((cursor) => {
     expectMagic(cursor, SNAPSHOT_MAGIC, 'KVSP');
     cursor.view(8, 'the time');
@@ -65,25 +65,28 @@ export async function* readSnapshot(input: Input): AsyncGenerator<ReadCommand> {
   yield* readEntries(input, count, false);
 }
 
-async function* readEntries(input: Input, count: number, littleEndian: boolean): AsyncGenerator<ReadCommand> {
-  for (let entry = 1; entry <= count; entry++) {
-    const { offset } = input;
-    if (await input.atEnd()) input.corrupt(`entry ${entry} of ${count}`, 'the end of the file');
-    const args = await input.read((cursor) => [
-      'SET',
-      cursor.sized('a key', littleEndian).toString('latin1'),
-      cursor.sized('a value', littleEndian).toString('latin1'),
-    ]);
-    yield { args, database: 0, offset };
-  }
+async function* readEntries(
+  input: Input,
+  count: number,
+  littleEndian: boolean,
+): AsyncGenerator<Iterable<ReadCommand>> {
+  let entry = 1;
+  yield* input.readAll((cursor) => {
+    if (entry > count) return END;
+    if (cursor.atEnd()) input.corrupt(`entry ${entry} of ${count}`, 'the end of the file');
+    const { offset } = cursor;
+    const key = cursor.sized('a key', littleEndian).toString('latin1');
+    const value = cursor.sized('a value', littleEndian).toString('latin1');
+    entry++;
+    return { args: ['SET', key, value], database: 0, offset };
+  });
   if (!(await input.atEnd())) input.corrupt(`the end of the file after ${count} entries`, 'more bytes');
 }
 
-export async function* readLog(input: Input): AsyncGenerator<ReadCommand> {
-  while (!(await input.atEnd())) {
-    const { offset } = input;
-    yield { args: await input.read(readLogged), database: 0, offset };
-  }
+export function readLog(input: Input): AsyncGenerator<Iterable<ReadCommand>> {
+  return input.readAll((cursor) =>
+    cursor.atEnd() ? END : { args: readLogged(cursor), database: 0, offset: input.offset },
+  );
 }
 
 function readLogged(cursor: Cursor): string[] {

@@ -96,7 +96,8 @@ interface EntryKey {
 
 /** Input of an encoder. */
 export type Entry =
-  | (EntryKey & { readonly kind: 'string'; readonly value: string })
+  /** `record`: the type byte, the key and the value in RDB's encoding, if the source has them already. */
+  | (EntryKey & { readonly kind: 'string'; readonly value: string; readonly record?: Buffer })
   /** A value of any type, as DUMP returns it. */
   | (EntryKey & { readonly kind: 'dump'; readonly dump: string })
   /** A key that is deleted when its lease ends. No format has leases, so it would become permanent. */

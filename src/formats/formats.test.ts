@@ -22,7 +22,8 @@ import { NEWER, SAMPLES } from '../../test/differential/dumps.ts';
 import { LIBRARY, MANIFEST, readRecordedKeys, SNAPSHOT } from '../../test/support/formats/snapshot.ts';
 import { crc64 } from '../store/rdb/crc64.ts';
 import { Harness } from '../store/testing/harness.ts';
-import { commandsOf } from './commands.ts';
+import { valueOf } from '../store/rdb/restore.ts';
+import { commandsOf, setCommand } from './commands.ts';
 import {
   type Entry,
   type Format,
@@ -56,8 +57,8 @@ async function read(format: ImportFormat, bytes: Uint8Array, size = 65_536, chec
   const leftOut: string[] = [];
   const commands: ReadCommand[] = [];
   const reading = { check, leaveOut: (what: string): void => void leftOut.push(what) };
-  for await (const command of readFormat(format, new Input('a file', chunksOf(bytes, size)), reading))
-    commands.push(command);
+  for await (const run of readFormat(format, new Input('a file', chunksOf(bytes, size)), reading))
+    for (const command of run) commands.push(command);
   return { commands, leftOut };
 }
 
@@ -237,7 +238,7 @@ describe('rdb', () => {
     );
     expect(commands.map(({ args, database }) => [database, args[2], args.slice(4)])).toEqual([
       [0, '1000', ['REPLACE', 'ABSTTL', 'IDLETIME', '5']],
-      [3, '0', ['REPLACE', 'ABSTTL']],
+      [3, 'v', []],
     ]);
   });
 
@@ -293,14 +294,12 @@ describe('rdb', () => {
     const commands = await argsIn('rdb', written);
     expect(commands).toEqual([
       ['FUNCTION', 'LOAD', 'REPLACE', LIBRARY],
-      ...readRecordedKeys().map(({ key, dump, expiresAt }) => [
-        'RESTORE',
-        key,
-        String(expiresAt ?? 0),
-        dump,
-        'REPLACE',
-        'ABSTTL',
-      ]),
+      ...readRecordedKeys().map(({ key, dump, expiresAt }) => {
+        const value = valueOf(Buffer.from(dump, 'latin1'));
+        return typeof value === 'string' && value.length <= 16 * 1024
+          ? setCommand(key, value, expiresAt)
+          : ['RESTORE', key, String(expiresAt ?? 0), dump, 'REPLACE', 'ABSTTL'];
+      }),
     ]);
   });
 });
@@ -511,8 +510,11 @@ test('rejects an endless record at the size limit', async () => {
     for (; ; given++) yield Buffer.from('\x01a'.repeat(10_000));
   }
   const reading = { check: true, leaveOut: (): void => {} };
-  const reader = readFormat('rdb', new Input('a file', endless(), 1_000_000), reading);
-  await expect(reader.next()).rejects.toThrow('a value of more than 1000000 bytes, which is the limit');
+  const readAll = async (): Promise<void> => {
+    for await (const run of readFormat('rdb', new Input('a file', endless(), 1_000_000), reading))
+      expect([...run]).toEqual([]);
+  };
+  await expect(readAll()).rejects.toThrow('a value of more than 1000000 bytes, which is the limit');
   expect(given).toBeLessThan(60);
 });
 

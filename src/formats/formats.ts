@@ -9,7 +9,7 @@ import { jsonLinesEncoder, readJsonLines } from './json-lines.ts';
 import { rdbEncoder } from './rdb/encoder.ts';
 import { readResp, respEncoder } from './resp.ts';
 
-type Reader = (input: Input, reading: ReaderOptions) => AsyncGenerator<ReadCommand>;
+type Reader = (input: Input, reading: ReaderOptions) => AsyncGenerator<Iterable<ReadCommand>>;
 
 const READERS: Readonly<Record<ImportFormat, Reader>> = {
   json: readJson,
@@ -34,7 +34,7 @@ const ENCODERS: Readonly<Record<Format, (now: number, table: TextOptions) => Enc
   csv: (_now, table) => csvEncoder(table),
 };
 
-/** Reads the commands of a file, to its end. */
+/** Reads the commands of a file, to its end, in runs (see `runs.ts`). */
 export function readFormat(format: ImportFormat, input: Input, reading: ReaderOptions): ReturnType<Reader> {
   return READERS[format](input, reading);
 }

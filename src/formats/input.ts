@@ -7,14 +7,19 @@
  * claims.
  */
 import { ByteReader, MAX_STRING_BYTES } from '../store/base/bytes.ts';
-import type { Crc64 } from '../store/rdb/crc64.ts';
+import { Crc64 } from '../store/rdb/crc64.ts';
 import { readUnsigned } from '../store/rdb/primitives.ts';
 
 /** Maximum bytes of a record. A longer one could not be stored as a value anyway. */
 export const RECORD_BYTES_MAX: number = MAX_STRING_BYTES + 64 * 1024;
 const FOUND_BYTES = 16;
+/** Fewer bytes are skipped faster one by one than by creating a view. */
+const VIEWED_BYTES_MIN = 24;
 
 const EMPTY: Buffer = Buffer.alloc(0);
+
+/** The result of a parser of {@link Input.readAll} after the last record. */
+export const END: unique symbol = Symbol('end');
 
 /** An error that stops the reading of a file at `offset`. */
 export abstract class FileError extends Error {
@@ -71,40 +76,52 @@ class NeedMoreBytes extends Error {
   }
 }
 
-/** A parser's view of a file: the bytes that have arrived, starting at the current record. */
+/** A parser's view of a file: the bytes that have arrived. */
 export class Cursor extends ByteReader {
   /** Whether the file has no more bytes than these. */
   readonly last: boolean;
   readonly #file: string;
-  readonly #record: Buffer;
-  readonly #start: number;
+  /** Position of the current record. */
+  #record = 0;
 
-  constructor(file: string, record: Buffer, start: number, last: boolean) {
-    super(record, start);
+  /** `start`: the offset of `bytes` in the file. */
+  constructor(file: string, bytes: Buffer, start: number, last: boolean) {
+    super(bytes, start);
     this.#file = file;
-    this.#record = record;
-    this.#start = start;
     this.last = last;
   }
 
   /** Number of bytes of the current record that have been read. */
   get taken(): number {
-    return this.offset - this.#start;
+    return this.position - this.#record;
+  }
+
+  /** Ends the current record, and returns its size. */
+  endRecord(): number {
+    const { taken } = this;
+    this.#record = this.position;
+    return taken;
+  }
+
+  /** Whether the file ends here. */
+  atEnd(): boolean {
+    if (!this.last) this.need(1, 'more');
+    return this.remaining === 0;
   }
 
   /** Returns the bytes that were read since {@link taken} was `from`. */
   since(from: number): Buffer {
-    return this.#record.subarray(from, this.taken);
+    return this.source.subarray(this.#record + from, this.position);
   }
 
   /** Returns the unread bytes that have arrived, without consuming them. */
   ahead(): Buffer {
-    return this.#record.subarray(this.taken);
+    return this.source.subarray(this.position);
   }
 
   /** Throws a {@link CorruptFile}: the bytes at `offset` are not as expected. */
   corrupt(expected: string, offset: number = this.offset, found?: string): never {
-    found ??= foundIn(this.#record.subarray(offset - this.#start));
+    found ??= foundIn(this.source.subarray(this.position + offset - this.offset));
     throw new CorruptFile(this.#file, offset, expected, found);
   }
 
@@ -121,6 +138,12 @@ export class Cursor extends ByteReader {
   /** Reports that `count` more bytes are needed for `what` and are not available. */
   needMore(count: number, what: string): never {
     throw new NeedMoreBytes(what, this.taken + count);
+  }
+
+  skip(count: number, what: string): void {
+    if (count >= VIEWED_BYTES_MIN) return void this.view(count, what);
+    this.need(count, what);
+    for (let left = count; left > 0; left--) this.byte(what);
   }
 
   u32(what: string): number {
@@ -164,8 +187,6 @@ function foundIn(bytes: Buffer): string {
 export class Input {
   /** Name of the file in errors. */
   readonly file: string;
-  /** While this is set, every byte that is read is added to the checksum. */
-  checksum: Crc64 | null = null;
   readonly #chunks: AsyncIterator<Buffer>;
   readonly #recordBytesMax: number;
   readonly #ahead: boolean;
@@ -175,6 +196,9 @@ export class Input {
   /** Bytes of the buffer that were read. */
   #at = 0;
   #ended = false;
+  #checksum: Crc64 | null = null;
+  /** Bytes of the buffer that the checksum has passed. */
+  #summed = 0;
 
   /**
    * `ahead`: whether to read more than is needed. Must be false for a connection, where no more bytes arrive
@@ -203,18 +227,61 @@ export class Input {
    */
   async read<T>(parse: (cursor: Cursor) => T): Promise<T> {
     for (;;) {
-      const cursor = new Cursor(this.file, this.#buffer.subarray(this.#at), this.offset, this.#ended);
-      try {
-        const result = parse(cursor);
-        this.checksum?.add(cursor.since(0));
-        this.#at += cursor.taken;
-        return result;
-      } catch (error) {
-        if (!(error instanceof NeedMoreBytes)) throw error;
-        if (this.#ended) throw this.#truncationError(error);
-        await this.#fetch(error);
-      }
+      const result = this.#attempt(this.#cursor(), parse);
+      if (!(result instanceof NeedMoreBytes)) return result;
+      await this.#fetch(result);
     }
+  }
+
+  /**
+   * Reads records as {@link read} does, until `parse` returns {@link END}. Yields the results other than null
+   * in runs (see `runs.ts`). A record is parsed only when its result is requested.
+   */
+  async *readAll<T>(parse: (cursor: Cursor) => T | null | typeof END): AsyncGenerator<Iterable<T>> {
+    for (;;) {
+      const run = { missing: null as NeedMoreBytes | null };
+      yield this.#arrived(parse, run);
+      if (run.missing === null) return;
+      await this.#fetch(run.missing);
+    }
+  }
+
+  *#arrived<T>(
+    parse: (cursor: Cursor) => T | null | typeof END,
+    run: { missing: NeedMoreBytes | null },
+  ): Generator<T, void> {
+    const cursor = this.#cursor();
+    for (let result; (result = this.#attempt(cursor, parse)) !== END; ) {
+      if (result instanceof NeedMoreBytes) return void (run.missing = result);
+      if (result !== null) yield result;
+    }
+  }
+
+  #cursor(): Cursor {
+    return new Cursor(this.file, this.#buffer.subarray(this.#at), this.offset, this.#ended);
+  }
+
+  #attempt<T>(cursor: Cursor, parse: (cursor: Cursor) => T): T | NeedMoreBytes {
+    try {
+      const result = parse(cursor);
+      this.#at += cursor.endRecord();
+      return result;
+    } catch (error) {
+      if (error instanceof NeedMoreBytes) return error;
+      throw error;
+    }
+  }
+
+  startChecksum(): void {
+    this.#checksum = new Crc64();
+    this.#summed = this.#at;
+  }
+
+  /** Returns the checksum of the records that were read since {@link startChecksum}. */
+  endChecksum(): Buffer | undefined {
+    const checksum = this.#checksum?.add(this.#buffer.subarray(this.#summed, this.#at)).bytes();
+    this.#checksum = null;
+    return checksum;
   }
 
   /** Whether everything was read. */
@@ -251,12 +318,13 @@ export class Input {
     await this.#chunks.return?.();
   }
 
-  #truncationError({ what }: NeedMoreBytes): CorruptFile {
+  #truncationError(what: string): CorruptFile {
     const found = `the end of the file, inside what begins at byte ${this.offset}`;
     return new CorruptFile(this.file, this.#base + this.#buffer.length, what, found, this.offset);
   }
 
   async #fetch({ needed, what }: NeedMoreBytes): Promise<void> {
+    if (this.#ended) throw this.#truncationError(what);
     const rest = this.#buffer.subarray(this.#at);
     // Most of this record has arrived, so it is really too large, and its length field is not just corrupt.
     if (needed > this.#recordBytesMax && 2 * rest.length > this.#recordBytesMax)
@@ -275,8 +343,9 @@ export class Input {
         size += next.value.length;
       }
     }
+    this.#checksum?.add(this.#buffer.subarray(this.#summed, this.#at));
     this.#base += this.#at;
-    this.#at = 0;
+    this.#at = this.#summed = 0;
     this.#buffer = parts.length === 2 && rest.length === 0 ? (parts[1] ?? EMPTY) : Buffer.concat(parts);
   }
 }

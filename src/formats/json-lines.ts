@@ -5,32 +5,36 @@
  */
 import { plainOf } from './entries.ts';
 import { type Encoder, listed, quoted, type ReadCommand, type TextOptions, entryEncoder } from './format.ts';
-import { Cursor, type Input } from './input.ts';
+import { Cursor, END, type Input } from './input.ts';
 import { literal } from './json.ts';
 import {
   expectEnd,
-  itemsOf,
   more,
   next,
   nextInFile,
+  readItems,
   readName,
   readValue,
+  skipGap,
   unexpected,
 } from './json-tokens.ts';
 import { utf8Of } from './text.ts';
 
-export async function* readJsonLines(input: Input, options: TextOptions): AsyncGenerator<ReadCommand> {
+export async function* readJsonLines(
+  input: Input,
+  options: TextOptions,
+): AsyncGenerator<Iterable<ReadCommand>> {
   const names = { key: utf8Of(options.key ?? 'key'), value: utf8Of(options.value ?? 'value') };
   const read = (cursor: Cursor): ReadCommand => {
     const { offset } = cursor;
-    const pair = next(cursor) === '[' ? readPair(cursor) : readRecord(cursor, names, options);
-    return { args: ['SET', ...pair], database: 0, offset };
+    const [key, value] = next(cursor) === '[' ? readPair(cursor) : readRecord(cursor, names, options);
+    return { args: ['SET', key, value], database: 0, offset };
   };
   if ((await nextInFile(input)) === '[' && (await input.read(holdsRecords))) {
-    for await (const _ of itemsOf(input, ']')) yield await input.read(read);
+    yield* readItems(input, ']', read);
     return expectEnd(input);
   }
-  while ((await nextInFile(input)) !== null) yield await input.read(read);
+  yield* input.readAll((cursor) => (skipGap(cursor) ? null : cursor.atEnd() ? END : read(cursor)));
 }
 
 /** Whether the next array contains records, rather than being the first pair itself. Consumes nothing. */

@@ -3,11 +3,11 @@
  * whole file in memory, and rounds numbers.
  */
 import { isUtf8 } from 'node:buffer';
+import { argumentAt } from '../store/base/arguments.ts';
 import { ByteWriter } from '../store/base/bytes.ts';
-import type { Cursor, Input } from './input.ts';
-import { NOT_UTF8, skipMark } from './text.ts';
+import { type Cursor, END, type Input } from './input.ts';
+import { CR, LF, NOT_UTF8, skipMark } from './text.ts';
 
-const SPACES = new Set([0x20, 0x09, 0x0a, 0x0d]);
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const DEPTH_MAX = 512;
@@ -28,9 +28,22 @@ export function unexpected(cursor: Cursor, expected: string): never {
   return cursor.corrupt(expected, cursor.offset, MISTAKES.find(([pattern]) => pattern.test(text))?.[1]);
 }
 
+function skipSpaces(cursor: Cursor): void {
+  for (let byte; (byte = cursor.peek()) === 0x20 || byte === LF || byte === CR || byte === 0x09; )
+    cursor.byte('a space');
+}
+
+/** Skips what may be between top-level values. Returns whether there was any. */
+export function skipGap(cursor: Cursor): boolean {
+  const { position } = cursor;
+  do skipSpaces(cursor);
+  while (skipMark(cursor));
+  return cursor.position > position;
+}
+
 /** Skips whitespace, and returns the next character without consuming it. */
 export function next(cursor: Cursor): string {
-  while (SPACES.has(cursor.peek() ?? -1)) cursor.byte('a space');
+  skipSpaces(cursor);
   cursor.need(1, 'more');
   return String.fromCharCode(cursor.peek() ?? 0);
 }
@@ -39,8 +52,7 @@ export function next(cursor: Cursor): string {
 export async function nextInFile(input: Input): Promise<string | null> {
   while (!(await input.atEnd())) {
     const byte = await input.read((cursor) => {
-      do while (SPACES.has(cursor.peek() ?? -1)) cursor.byte('a space');
-      while (skipMark(cursor));
+      skipGap(cursor);
       return cursor.peek();
     });
     if (byte !== undefined) return String.fromCharCode(byte);
@@ -77,6 +89,25 @@ export function more(cursor: Cursor, first: boolean, closing: '}' | ']'): boolea
 export async function* itemsOf(input: Input, closing: '}' | ']'): AsyncGenerator<number> {
   for (let first = true; await input.read((cursor) => more(cursor, first, closing)); first = false)
     yield input.offset;
+}
+
+/** Reads all items of an object or array, in runs. */
+export function readItems<Item>(
+  input: Input,
+  closing: '}' | ']',
+  read: (cursor: Cursor) => Item,
+): AsyncGenerator<Iterable<Item>> {
+  let [first, isAtItem] = [true, false];
+  return input.readAll((cursor) => {
+    if (isAtItem) {
+      const item = read(cursor);
+      isAtItem = false;
+      return item;
+    }
+    isAtItem = more(cursor, first, closing);
+    first = false;
+    return isAtItem ? null : END;
+  });
 }
 
 /** Reads `"name":`. */
@@ -134,22 +165,24 @@ function readWord(cursor: Cursor): string {
 function readString(cursor: Cursor, what: string): string {
   const start = cursor.offset;
   if (cursor.peek() !== QUOTE) unexpected(cursor, `${what} in quotes`);
-  const bytes = cursor.ahead();
+  const { source, position } = cursor;
   let at = 1;
   let escaped = false;
-  for (; bytes[at] !== QUOTE; at++) {
-    const byte = bytes[at];
+  let isAscii = true;
+  for (let byte; (byte = source[position + at]) !== QUOTE; at++) {
     if (byte === undefined) return cursor.needMore(at + 1, `the end of ${what}`);
     if (byte < 0x20) cursor.corrupt(`${what} without control characters`, start + at);
+    if (byte >= 0x80) isAscii = false;
     if (byte === BACKSLASH) {
       escaped = true;
       at++;
     }
   }
-  const whole = cursor.view(at + 1, what);
-  if (!isUtf8(whole)) cursor.reject(NOT_UTF8, start);
-  if (!escaped) return whole.toString('latin1', 1, at);
-  const text = unescaped(whole);
+  cursor.skip(at + 1, what);
+  if ((escaped || !isAscii) && !isUtf8(source.subarray(position, cursor.position)))
+    cursor.reject(NOT_UTF8, start);
+  if (!escaped) return argumentAt(source, position + 1, position + at);
+  const text = unescaped(source.subarray(position, cursor.position));
   if (text === null)
     return cursor.corrupt(`${what} with valid JSON escapes and no unpaired surrogates`, start);
   return Buffer.from(text).toString('latin1');

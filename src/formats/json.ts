@@ -18,11 +18,11 @@
  *
  * A plain object is read like `data`, and its values may be of any JSON type.
  */
-import { isUtf8 } from 'node:buffer';
 import { plainOf } from './entries.ts';
 import { type Encoder, quoted, type ReadCommand, type ReaderOptions, Unrepresentable } from './format.ts';
 import type { Cursor, Input } from './input.ts';
-import { expectEnd, itemsOf, next, nextInFile, readName, readValue } from './json-tokens.ts';
+import { expectEnd, itemsOf, next, nextInFile, readItems, readName, readValue } from './json-tokens.ts';
+import { isUtf8Text } from './text.ts';
 
 const VERSION = '1';
 const AS_OBJECT = 'the format object takes each member of the outer object as a key';
@@ -38,7 +38,7 @@ export async function shapeOf(input: Input): Promise<'json' | 'object' | 'jsonl'
     const isData = name === 'data' && first === '{';
     seen.add(isData || ['version', 'key', 'value'].includes(name) ? name : 'other');
     if (seen.has('version') && seen.has('data')) return 'json';
-    if (isData) for await (const _ of readMembers(input, readValue));
+    if (isData) for await (const run of readMembers(input, readValue)) for (const _ of run);
     else await input.read(readValue);
   }
   if ((await nextInFile(input)) === '{') return 'jsonl';
@@ -47,13 +47,16 @@ export async function shapeOf(input: Input): Promise<'json' | 'object' | 'jsonl'
   return 'object';
 }
 
-export async function* readObject(input: Input): AsyncGenerator<ReadCommand> {
+export async function* readObject(input: Input): AsyncGenerator<Iterable<ReadCommand>> {
   await nextInFile(input);
   yield* readMembers(input, readValue);
   await expectEnd(input);
 }
 
-export async function* readJson(input: Input, { leaveOut }: ReaderOptions): AsyncGenerator<ReadCommand> {
+export async function* readJson(
+  input: Input,
+  { leaveOut }: ReaderOptions,
+): AsyncGenerator<Iterable<ReadCommand>> {
   await nextInFile(input);
   const seen = new Set<string>();
   for await (const offset of itemsOf(input, '}')) {
@@ -77,13 +80,12 @@ export async function* readJson(input: Input, { leaveOut }: ReaderOptions): Asyn
   await expectEnd(input);
 }
 
-async function* readMembers(input: Input, read: (cursor: Cursor) => string): AsyncGenerator<ReadCommand> {
-  for await (const offset of itemsOf(input, '}'))
-    yield {
-      args: await input.read((cursor) => ['SET', readName(cursor), read(cursor)]),
-      database: 0,
-      offset,
-    };
+function readMembers(input: Input, read: (cursor: Cursor) => string): AsyncGenerator<Iterable<ReadCommand>> {
+  return readItems(input, '}', (cursor) => ({
+    args: ['SET', readName(cursor), read(cursor)],
+    database: 0,
+    offset: input.offset,
+  }));
 }
 
 function readScalar(cursor: Cursor): string {
@@ -123,6 +125,8 @@ function timestamp(now: number): string {
  * in HTML or JavaScript, such as U+2028 and U+2029 (here in UTF-8).
  */
 const ESCAPED = /["\\<>&]|[^ -\xff]|\xe2\x80[\xa8\xa9]/g;
+/** Text that needs neither escapes nor a check of its encoding. */
+const PLAIN = /^[ !#-%'-;=?-[\]-~]*$/;
 const SHORT: Readonly<Record<string, string>> = {
   '"': '\\"',
   '\\': '\\\\',
@@ -138,7 +142,7 @@ const SHORT: Readonly<Record<string, string>> = {
  * errors.
  */
 export function literal(text: string, of: string): string {
-  if (!isUtf8(Buffer.from(text, 'latin1')))
-    throw new Unrepresentable(`${quoted(of)}, which has bytes that are not UTF-8`);
+  if (PLAIN.test(text)) return `"${text}"`;
+  if (!isUtf8Text(text)) throw new Unrepresentable(`${quoted(of)}, which has bytes that are not UTF-8`);
   return `"${text.replace(ESCAPED, (found) => SHORT[found] ?? `\\u00${found.charCodeAt(0).toString(16).padStart(2, '0')}`)}"`;
 }

@@ -21,7 +21,7 @@ import {
   type ReaderOptions,
   entryEncoder,
 } from './format.ts';
-import type { Cursor, Input } from './input.ts';
+import { type Cursor, END, type Input } from './input.ts';
 import { readRdb } from './rdb/reader.ts';
 import { CR, LF, NOT_UTF8, skipMark } from './text.ts';
 import { encodeCommand } from './encode-command.ts';
@@ -32,6 +32,7 @@ const INLINE_BYTES_MAX: number = 64 * 1024;
 const LENGTH_DIGITS_MAX = 10;
 const STAR = 0x2a;
 const DOLLAR = 0x24;
+const ZERO = 0x30;
 const COMMENT = /^[ \t]*#/;
 const QUOTED = /"(?:\\[^]|[^"\\])*"|'(?:\\'|[^'])*'/g;
 const TRAILING_COMMENT =
@@ -54,27 +55,28 @@ export async function* readResp(
   input: Input,
   reading: ReaderOptions,
   needsSnapshot = false,
-): AsyncGenerator<ReadCommand> {
+): AsyncGenerator<Iterable<ReadCommand>> {
   const snapshot = needsSnapshot || (await isSnapshot(input));
   if (snapshot) yield* readRdb(input, reading);
   if (await input.atEnd()) return;
   if (snapshot || APPEND_ONLY_START.test((await input.peek(16)).toString('latin1'))) reading.onAppendOnly?.();
-  const read = (cursor: Cursor): readonly string[] => readCommand(cursor, reading);
   let database = 0;
   /** Offset at which the open transaction began; `null` outside of one. */
-  let opened: number | null = null;
-  while (!(await input.atEnd())) {
-    const { offset } = input;
-    const args = await input.read(read);
+  let opened = null as number | null;
+  yield* input.readAll((cursor) => {
+    if (cursor.atEnd()) return END;
+    const { offset } = cursor;
+    const args = readCommand(cursor, reading);
     const name = args[0]?.toUpperCase();
-    if (name === undefined) continue;
+    if (name === undefined) return null;
     if (name === 'SELECT' && args.length === 2 && /^\d{1,9}$/.test(args[1] ?? '')) database = Number(args[1]);
     else if (name === 'MULTI' && opened === null) opened = offset;
     else if (name === 'EXEC' && opened !== null) opened = null;
     else if (CONNECTION_COMMANDS.has(name) || name === 'MULTI' || name === 'EXEC' || name === 'SELECT')
       input.reject(`${name} is malformed or has no place here; expected a command that changes data`, offset);
-    else yield { args, database, offset };
-  }
+    else return { args, database, offset };
+    return null;
+  });
   if (opened !== null)
     input.corrupt('EXEC', `the end of the file, in the transaction that begins at byte ${opened}`, opened);
 }
@@ -95,29 +97,42 @@ function readCommand(cursor: Cursor, reading: ReaderOptions): readonly string[] 
     if (length < 0 || length > MAX_STRING_BYTES)
       cursor.corrupt(`an argument of 0 to ${MAX_STRING_BYTES} bytes`, at);
     const argument = cursor.characters(length, 'an argument');
-    const end = cursor.offset;
-    if (cursor.characters(2, 'the end of an argument') !== '\r\n')
-      cursor.corrupt('a line break after an argument', end);
+    cursor.skip(2, 'the end of an argument');
+    if (!isLineBreak(cursor.source, cursor.position - 2))
+      cursor.corrupt('a line break after an argument', cursor.offset - 2);
     args.push(argument);
   }
   return args;
 }
 
+function isLineBreak(bytes: Buffer, at: number): boolean {
+  return bytes[at] === CR && bytes[at + 1] === LF;
+}
+
 /** Reads the number after a type byte, and its line break. */
 function readLength(cursor: Cursor, what: string): number {
-  const start = cursor.offset;
+  const { source, position, offset } = cursor;
+  let number = 0;
+  let size = 1;
+  for (; size <= LENGTH_DIGITS_MAX + 1; size++) {
+    const digit = (source[position + size] ?? 0) - ZERO;
+    if (digit < 0 || digit > 9) break;
+    number = 10 * number + digit;
+  }
+  if (size > 1 && isLineBreak(source, position + size)) {
+    cursor.skip(size + 2, what);
+    return number;
+  }
   const text = cursor.ahead().toString('latin1', 1, LENGTH_DIGITS_MAX + 4);
-  const end = text.indexOf('\r\n');
   if (/^\d+(?:\n|\r[^\n])/.test(text))
     cursor.reject(
       'lines of RESP end with CR LF, and these were converted; copy the file again as binary',
-      start,
+      offset,
     );
-  if (end === -1 && text.length < LENGTH_DIGITS_MAX + 3) cursor.need(text.length + 2, what);
-  const digits = text.slice(0, end);
-  if (end === -1 || !/^(?:-1|\d+)$/.test(digits)) cursor.corrupt(what, start);
-  cursor.view(1 + end + 2, what);
-  return Number(digits);
+  if (!text.includes('\r\n') && text.length < LENGTH_DIGITS_MAX + 3) cursor.need(text.length + 2, what);
+  if (!text.startsWith('-1\r\n')) cursor.corrupt(what, offset);
+  cursor.skip('$-1\r\n'.length, what);
+  return -1;
 }
 
 /** Reads one line: a comment or an inline command. The last line of a file needs no line break. */

@@ -1,4 +1,5 @@
 /** Handles byte order marks, encodings and line ends of text files. Readers see only UTF-8. */
+import { isUtf8 } from 'node:buffer';
 import { type Cursor, UnreadableFile } from './input.ts';
 
 export { toText } from '../store/base/bytes.ts';
@@ -68,6 +69,11 @@ export async function lineAt(chunks: AsyncIterable<Buffer>, offset: number): Pro
     if (left <= 0) break;
   }
   return line;
+}
+
+/** Whether a byte string is valid UTF-8. */
+export function isUtf8Text(bytes: string): boolean {
+  return Buffer.byteLength(bytes) === bytes.length || isUtf8(Buffer.from(bytes, 'latin1'));
 }
 
 /** Returns the UTF-8 of a text as a byte string. */

@@ -3,7 +3,7 @@
  * at a time, and receives the messages that the server pushes.
  */
 import type { Socket } from 'node:net';
-import { encodeCommand } from '../formats/encode-command.ts';
+import { commandText } from '../formats/encode-command.ts';
 import { CorruptFile, Input, RECORD_BYTES_MAX, UnreadableFile } from '../formats/input.ts';
 import { type Address, ConnectionLost, connectTo, nameOf } from './address.ts';
 import { messageOf } from '../files/errors.ts';
@@ -22,6 +22,9 @@ interface Pipeline {
  * Commands that get one confirmation for each channel instead of a reply: a push in RESP3, an array in RESP2.
  */
 const CONFIRMS_CHANNELS = /^[ps]?(?:un)?subscribe$/i;
+
+/** Requests are joined up to this size, because a write costs more than encoding a small request. */
+const WRITE_BYTES: number = 256 * 1024;
 
 export class Connection {
   /** `host:port` of the server. */
@@ -74,9 +77,7 @@ export class Connection {
     return new Promise((resolve, reject) => {
       this.#pipeline = { requests, replies: [], confirmed: 0, resolve, reject };
       this.#socket.setTimeout(idleTimeoutMs);
-      this.#socket.cork();
-      for (const request of requests) this.#socket.write(encodeCommand(request));
-      this.#socket.uncork();
+      this.#write(requests);
       // Reading starts only now, so that an error that the server sends on accept counts as the first reply.
       if (!this.#isReading) void this.#readReplies();
     });
@@ -96,14 +97,38 @@ export class Connection {
     this.#end(reason, null);
   }
 
+  #write(requests: readonly (readonly string[])[]): void {
+    let text = '';
+    for (const request of requests) {
+      const next = commandText(request);
+      if (text !== '' && text.length + next.length > WRITE_BYTES) {
+        this.#socket.write(text, 'latin1');
+        text = '';
+      }
+      text += next;
+    }
+    this.#socket.write(text, 'latin1');
+  }
+
   async #readReplies(): Promise<void> {
     this.#isReading = true;
     do {
-      const reply = await readReply(this.#input).catch((error: unknown) => this.#end(this.#describe(error)));
+      const reply = await readReply(this.#input, this.#deliverEarly).catch((error: unknown) =>
+        this.#end(this.#describe(error)),
+      );
       if (reply === undefined || this.closed) return;
       this.#deliver(reply);
     } while (!this.#isLastReply);
   }
+
+  /** Delivers a reply that can't complete the pipeline. */
+  readonly #deliverEarly = (reply: Reply): boolean => {
+    const pipeline = this.#pipeline;
+    if (pipeline === null || this.closed || pipeline.replies.length + 1 >= pipeline.requests.length)
+      return false;
+    this.#deliver(reply);
+    return true;
+  };
 
   #deliver(reply: Reply): void {
     const pipeline = this.#pipeline;

@@ -45,12 +45,15 @@ const FORMAT_CHARS = 4;
 const DEPTH_MAX = 1024;
 const LINE_FEED = 0x0a;
 
-/** Reads one reply. Rejects with a `FileError` if the input is not RESP, exceeds a limit or ends first. */
-export async function readReply(input: Input): Promise<Reply> {
+/**
+ * Reads one reply. Rejects with a `FileError` if the input is not RESP, exceeds a limit or ends first.
+ * `take`: may consume a reply by returning true; the next one is then read, which saves a promise.
+ */
+export async function readReply(input: Input, take: (reply: Reply) => boolean = () => false): Promise<Reply> {
   /** The aggregates that are not complete yet, the outermost first. */
   const open: OpenAggregate[] = [];
   for (;;) {
-    const reply = await input.read((cursor) => readParts(cursor, open));
+    const reply = await input.read((cursor) => readParts(cursor, open, take));
     if (reply !== null) return reply;
   }
 }
@@ -59,7 +62,7 @@ export async function readReply(input: Input): Promise<Reply> {
  * Reads the parts of a reply that have arrived, at least one. Returns the reply if it is complete. A whole
  * reply cannot be one record, because it may exceed the size limit of a record.
  */
-function readParts(cursor: Cursor, open: OpenAggregate[]): Reply | null {
+function readParts(cursor: Cursor, open: OpenAggregate[], take: (reply: Reply) => boolean): Reply | null {
   const bytes = cursor.ahead();
   for (let part = readPart(cursor, bytes); part !== null; part = readPart(cursor, bytes)) {
     if ('count' in part && open.push(part) > DEPTH_MAX)
@@ -71,7 +74,7 @@ function readParts(cursor: Cursor, open: OpenAggregate[]): Reply | null {
       open.pop();
       reply = last.type === 'attribute' ? null : { type: last.type, items: last.items };
     }
-    if (reply !== null && open.length === 0) return reply;
+    if (reply !== null && open.length === 0 && !take(reply)) return reply;
   }
   return null;
 }
@@ -84,7 +87,8 @@ function readPart(cursor: Cursor, bytes: Buffer): Reply | OpenAggregate | null {
   const { taken } = cursor;
   const end = bytes.indexOf(LINE_FEED, taken) + 1;
   if (end === 0) return taken > 0 ? null : cursor.needMore(bytes.length + 1, 'a reply');
-  const [kind, text] = [String.fromCharCode(bytes[taken] ?? 0), bytes.toString('latin1', taken + 1, end - 2)];
+  const kind = String.fromCharCode(bytes[taken] ?? 0);
+  const text = end - 2 > taken ? bytes.latin1Slice(taken + 1, end - 2) : '';
   // `$EOF:` announces a snapshot of unknown length.
   const scalar = kind === '$' && text.startsWith('EOF:') ? 'status' : LINES[kind];
   const blob = scalar === undefined ? BLOBS[kind] : undefined;
@@ -96,7 +100,7 @@ function readPart(cursor: Cursor, bytes: Buffer): Reply | OpenAggregate | null {
     return cursor.reject(`a string of ${size} bytes, and the limit is ${RECORD_BYTES_MAX}`);
   const length = end - taken + (blob !== undefined && size >= 0 ? size + 2 : 0);
   if (length > cursor.remaining) return taken > 0 ? null : cursor.needMore(length, 'a reply');
-  cursor.view(length, 'a reply');
+  cursor.skip(length, 'a reply');
   if (scalar !== undefined) return { type: scalar, text };
   if (kind === '#') return { type: 'boolean', value: text === 't' };
   if (size >= 0 && blob !== undefined)

@@ -16,6 +16,7 @@ import {
 import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { dumpForExport } from '../../formats/rdb/values.ts';
+import { flatMapRuns } from '../../formats/runs.ts';
 import { removeAbandonedBeside } from '../../files/partial-file.ts';
 import { checkReplaceable } from '../../files/replaceable.ts';
 import { removeOnSignal } from '../partial-output.ts';
@@ -80,7 +81,10 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   };
   let written: number;
   try {
-    const entries = counting(entriesOf(origin, only, leaveOut, checkDatabases), progress);
+    const entries = flatMapRuns(entriesOf(origin, only, leaveOut, checkDatabases), (entry) => {
+      progress.advance(entry.kind === 'library' ? 0 : 1, 1);
+      return [entry];
+    });
     const forHashes =
       format === 'csv' && options.table?.key === undefined ? '--key <name> for a table of hashes, ' : '';
     written = await writeEntries(sink, encoder, entries, ({ message }) =>
@@ -137,23 +141,19 @@ async function* entriesOf(
   only: number | null,
   leaveOut: (what: string) => void,
   verify: () => void = () => {},
-): AsyncGenerator<Entry> {
-  for await (const entry of origin.entries(only, leaveOut)) {
-    if (entry.kind === 'leased') leaveOut(describeLeased(entry.key));
-    else if (entry.kind !== 'dump') yield entry;
-    else {
-      const dump = dumpForExport(entry.key, Buffer.from(entry.dump, 'latin1'), leaveOut);
-      if (dump !== null) yield { ...entry, dump, ...(only !== null && { database: 0 }) };
+): AsyncGenerator<Iterable<Entry>> {
+  yield* flatMapRuns(origin.entries(only, leaveOut), (entry): Entry[] => {
+    if (entry.kind === 'leased') {
+      leaveOut(describeLeased(entry.key));
+      return [];
     }
-  }
+    if (entry.kind === 'library') return [entry];
+    const placed = (only ?? 0) === 0 ? entry : { ...entry, database: 0 };
+    if (placed.kind === 'string') return [placed];
+    const dump = dumpForExport(placed.key, Buffer.from(placed.dump, 'latin1'), leaveOut);
+    return dump === null ? [] : [{ ...placed, dump }];
+  });
   verify();
-}
-
-async function* counting(entries: AsyncIterable<Entry>, progress: Progress): AsyncGenerator<Entry> {
-  for await (const entry of entries) {
-    yield entry;
-    progress.advance(entry.kind === 'library' ? 0 : 1, 1);
-  }
 }
 
 // --- Output ------------------------------------------------------------------------------------------------

@@ -121,7 +121,7 @@ async function checkExisting(
     { ...abilities, read: (requests) => steps.read(requests) },
     remedy,
   )
-    .firstIn(overwritingCommands(store, selection, Date.now() + (abilities.clockOffsetMs ?? 0)))
+    .firstIn([overwritingCommands(store, selection, Date.now() + (abilities.clockOffsetMs ?? 0))])
     .finally(() => target.abort?.() ?? target.close());
   if (objection !== null) throw new CliError(`the backup ${objection}; nothing was imported`);
 }

@@ -11,6 +11,7 @@ import {
   type Batch,
   batchesOf,
   canPostponeExpiry,
+  dataBytesOf,
   firstOverwrite,
   listOf,
   restoreExpiryTimes,
@@ -32,11 +33,15 @@ import { readStore } from './directory.ts';
 import { Progress } from './progress.ts';
 import { counted, inflected } from '../../files/plurals.ts';
 import { Tally } from '../../files/tally.ts';
+import { SetMerger } from '../../transfer/cluster/set-merger.ts';
 import { Steps } from '../../transfer/cluster/steps.ts';
 import type { ImportTarget } from '../../transfer/cluster/target.ts';
 import { exitAs, onSignals, statusOf, STOP_SIGNALS } from '../shell/signals.ts';
 import { toCliError } from '../system-error.ts';
 
+/** Limits of the memory for the checked commands. A file that needs more is read again. */
+const KEPT_BYTES_MAX: number = 256 * 1024 * 1024;
+const KEPT_SHARE_MAX = 1 / 8;
 const OOM_REMEDY = 'free memory or disk space on the target, or raise its maxmemory or --memory';
 
 export interface ImportOptions extends Taking, JsonFlag {
@@ -70,6 +75,7 @@ export async function importFile(
     Date.now() + (whole.abilities.clockOffsetMs ?? 0),
     whole.abilities.bySlot,
   );
+  const merger = new SetMerger(steps, whole.abilities.objection);
   const tally = new Tally(whole);
   let run = 0;
   let signal = null as NodeJS.Signals | null;
@@ -84,7 +90,7 @@ export async function importFile(
       for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0), held)) {
         if (signal !== null) throw new CliError(`the import was stopped by ${signal}`);
         await steps.verify();
-        await runBatch(steps, batch, run);
+        if (!(await merger.tryRun(batch.commands))) await runBatch(steps, batch, run);
         for (const command of batch.commands) tally.count(command);
         run += batch.commands.length;
         progress.advance(0, batch.commands.length);
@@ -133,14 +139,16 @@ function abort(target: ImportTarget): Promise<void> {
 
 /** Rejects if the file would change existing data, or is known not to fit. */
 async function checkTarget(whole: CheckedSource, options: ImportOptions, steps: Steps): Promise<void> {
-  const { file, dataBytes, abilities } = whole;
+  const { file, dataBytesMax, abilities } = whole;
   const { freeBytes = null, foreign = false } = abilities;
   const remedy = options.replace === true ? null : 'pass --replace to allow that';
   const overwrites = new OverwriteCheck({ ...abilities, read: (requests) => steps.read(requests) }, remedy);
   // Only kvorum has locks.
   const objection = remedy === null && foreign ? null : await firstOverwrite(whole, overwrites);
   if (objection !== null) throw new CliError(`${file} ${objection}; nothing was imported`);
-  if (freeBytes === null || dataBytes <= freeBytes) return;
+  if (freeBytes === null || dataBytesMax <= freeBytes) return;
+  const dataBytes = await dataBytesOf(whole);
+  if (dataBytes <= freeBytes) return;
   const size = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
   const problem = `${file} holds about ${size(dataBytes)} of data${foreign ? ' as kvorum counts it' : ''}, and the target has memory for ${size(freeBytes)} more`;
   // Replaced keys free memory, commands may delete what they have added, and Redis counts differently.
@@ -166,7 +174,10 @@ async function check(
     const abilities = await inspect();
     const progress = new Progress('checking', totalOf(source));
     const advance = (bytes: number, commands: number): void => progress.advance(bytes, commands);
-    const whole = await checkSource(source, options, abilities, advance).finally(() => progress.end());
+    const keptBytesMax = Math.min(KEPT_BYTES_MAX, KEPT_SHARE_MAX * process.availableMemory());
+    const whole = await checkSource(source, { ...options, keptBytesMax }, abilities, advance).finally(() =>
+      progress.end(),
+    );
     if (whole.torn > 0)
       note(
         `${whole.parts.at(-1)?.file}: the last ${whole.torn} bytes are a truncated record, and are left out`,

@@ -371,13 +371,50 @@ test('a batch that is rejected as a whole fails the import', async () => {
   const commands = file('c.resp', 'SET a 1\nSET b 2\n');
   const aborted = new ReplyError('EXECABORT Transaction discarded because of: OOM \xc3\xbc');
   const target = {
-    run: async (step: readonly unknown[]) => (step.length === 1 ? [0] : [aborted, aborted]),
+    run: async (step: readonly (readonly string[])[]) =>
+      step.map(([name]) => (name === 'DBSIZE' ? 0 : aborted)),
     close: async () => {},
   };
   const options = { format: null, database: null, lossy: false, tornEnd: false };
   await expect(importFile(commands, options, async () => target)).rejects.toThrow(
     'c.resp at byte 0 (line 1): SET "a" was rejected: EXECABORT Transaction discarded because of: OOM ü; 0 of the 2 commands in its batch were run; the batch starts at command 1; 0 commands were run before it',
   );
+});
+
+test('plain SETs run as one MSET, until the target rejects one', async () => {
+  const sets = (count: number, rest = ''): string =>
+    Array.from({ length: count }, (_, at) => `SET k${at} v${rest}\n`).join('');
+  const steps: string[] = [];
+  const run = async (step: readonly (readonly string[])[]): Promise<Reply[]> => {
+    const writes = step.filter(([name]) => name?.endsWith('SET'));
+    if (writes[0] === undefined) return step.map(() => 0);
+    steps.push(`${writes.length} ${writes[0][0]} ${writes[0].length - 1}`);
+    return step.map(([name]) => (name === 'MSET' && steps.length > 1 ? new ReplyError('NOPERM') : 'OK'));
+  };
+  const content = `${sets(999)}${sets(1, ' NX')}${sets(499)}SELECT 1\n${sets(1001)}`;
+  const options = { format: null, database: null, lossy: false, tornEnd: false };
+  const inspect = async (): Promise<TargetCapabilities> => ({
+    ...STORE_CAPABILITIES,
+    missingCapacity: async () => null,
+  });
+  await importFile(file('c.resp', content), options, async () => ({ run, close: async () => {} }), inspect);
+  expect(steps).toEqual(['1 MSET 1000', '500 SET 2', '500 SET 2', '1 MSET 1000', '500 SET 2', '500 SET 2']);
+});
+
+test('an import fits if its SETs repeat their keys', async () => {
+  const commands = file('c.resp', 'SET a 1\n'.repeat(5000));
+  const run = async (step: readonly unknown[]): Promise<Reply[]> => step.map(() => 0);
+  const options = { format: null, database: null, lossy: false, tornEnd: false };
+  const inspect = async (): Promise<TargetCapabilities> => ({ ...STORE_CAPABILITIES, freeBytes: 30_000 });
+  await importFile(commands, options, async () => ({ run, close: async () => {} }), inspect);
+  expect(said.join()).not.toContain('warning');
+});
+
+test('the tally tells similar keys apart', () => {
+  const tally = new Tally({ format: 'csv', appendOnly: false });
+  for (let offset = 0; offset < 500_000; offset++)
+    tally.count({ args: ['SET', `user:${offset}`, ''], database: 0, offset });
+  expect(tally.repeats).toBe(0);
 });
 
 test('an import that does not fit warns before its first write, and names the remedy for OOM', async () => {

@@ -1,19 +1,21 @@
 /** Writes a snapshot as Redis 7.0 does, or as 7.4 if fields of hashes have expiry times. */
 import { ByteWriter } from '../../store/base/bytes.ts';
 import { Crc64 } from '../../store/rdb/crc64.ts';
-import { dumpOf } from '../../store/rdb/dump.ts';
-import { FOOTER_BYTES, VERSION } from '../../store/rdb/kinds.ts';
+import { FOOTER_BYTES, KIND, VERSION } from '../../store/rdb/kinds.ts';
 import { writeBlob, writeInteger, writeText } from '../../store/rdb/primitives.ts';
-import { type Encoder, type Entry, quoted, Unrepresentable } from '../format.ts';
+import type { Encoder, Entry } from '../format.ts';
+import type { Runs } from '../runs.ts';
 import { LEASED_KEY_FIELD, PART } from './parts.ts';
 import { versionFor } from './values.ts';
 
 const ZERO_BYTES: number = 64 * 1024;
+/** Entries share a buffer until it has this size, because allocating one costs more than filling it. */
+const SHARED_BYTES: number = 32 * 1024;
 
 /** Returns the RDB version that a file with these entries needs. */
-export async function versionOfAll(entries: AsyncIterable<Entry>): Promise<number> {
+export async function versionOfAll(entries: Runs<Entry>): Promise<number> {
   let version = VERSION;
-  for await (const entry of entries) version = Math.max(version, versionNeeded(entry));
+  for await (const run of entries) for (const entry of run) version = Math.max(version, versionNeeded(entry));
   return version;
 }
 
@@ -34,19 +36,21 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
     return bytes;
   };
   const head = counted(headOf(fixed ?? VERSION, now));
+  let writer = new ByteWriter(2 * SHARED_BYTES);
   return {
     head,
     entry(entry) {
-      const writer = new ByteWriter(64);
+      if (writer.length >= SHARED_BYTES) writer = new ByteWriter(2 * SHARED_BYTES);
+      const from = writer.length;
       const database = entry.kind === 'library' ? selected : (entry.database ?? 0);
       if (database !== selected) {
         writer.byte(PART.select);
         writeInteger(writer, database);
       }
-      writeEntry(writer, entry, now);
+      writeEntry(writer, entry);
       selected = database;
       needed = Math.max(needed, versionNeeded(entry));
-      return counted(writer.view());
+      return counted(writer.view().subarray(from));
     },
     end() {
       const end = counted(Buffer.of(PART.end));
@@ -87,7 +91,7 @@ function headOf(version: number, now: number): Buffer {
   return start.view();
 }
 
-function writeEntry(writer: ByteWriter, entry: Entry, now: number): void {
+function writeEntry(writer: ByteWriter, entry: Entry): void {
   if (entry.kind === 'library') {
     writer.byte(PART.library);
     writeBlob(writer, Buffer.from(entry.code, 'latin1'));
@@ -100,15 +104,15 @@ function writeEntry(writer: ByteWriter, entry: Entry, now: number): void {
     return;
   }
   const { key, expiresAt } = entry;
-  const dump = entry.kind === 'dump' ? entry.dump : dumpOf(entry.value, now);
-  if (dump === null) throw new Unrepresentable(`${quoted(key)}, which is too long`);
   if (expiresAt !== null) {
     writer.byte(PART.expiresMs);
     const deadline = Buffer.allocUnsafe(8);
     deadline.writeBigInt64LE(BigInt(expiresAt));
     writer.bytes(deadline);
   }
-  writer.byte(dump.charCodeAt(0));
+  if (entry.kind === 'string' && entry.record !== undefined) return writer.bytes(entry.record);
+  writer.byte(entry.kind === 'dump' ? entry.dump.charCodeAt(0) : KIND.string);
   writeText(writer, key);
-  writer.characters(dump.slice(1, -FOOTER_BYTES));
+  if (entry.kind === 'dump') writer.characters(entry.dump.slice(1, -FOOTER_BYTES));
+  else writeText(writer, entry.value);
 }

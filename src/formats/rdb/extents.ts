@@ -1,6 +1,6 @@
 /** Finds where the values of a snapshot end, without decoding them. */
 import { KIND, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
-import { DumpReader, readString } from '../../store/rdb/primitives.ts';
+import { COMPRESSED, DumpReader, ENCODED, readString } from '../../store/rdb/primitives.ts';
 import type { Cursor } from '../input.ts';
 
 /** RDB value types that RESTORE does not read: from Redis 2.4, Redis 8.8 and KeyDB. */
@@ -16,7 +16,7 @@ export interface Extent {
   readonly item?: Skip;
 }
 
-const text: Skip = (cursor) => skipString(cursor, 'an element');
+const text: Skip = (cursor) => void skipString(cursor, 'an element');
 const number: Skip = (cursor) => void cursor.length('a number');
 const eightBytes: Skip = (cursor) => void cursor.view(8, 'a score or a time');
 const texts: Skip = (cursor) => skipStrings(cursor, cursor.length('the number of elements'));
@@ -48,7 +48,10 @@ export const STREAMS: readonly number[] = [
 ];
 
 const EXTENTS = new Map<number, Extent>([
-  ...ONE_STRING.map((kind): [number, Extent] => [kind, { head: (cursor) => skipString(cursor, 'a value') }]),
+  ...ONE_STRING.map((kind): [number, Extent] => [
+    kind,
+    { head: (cursor) => void skipString(cursor, 'a value') },
+  ]),
   ...STREAMS.map((kind, at): [number, Extent] => [kind, { head: (cursor) => skipStream(cursor, at + 1) }]),
   [KIND.list, { item: text }],
   [KIND.set, { item: text }],
@@ -74,31 +77,44 @@ export function extentOf(kind: number, version: number): Extent | undefined {
 
 export function readText(cursor: Cursor, what: string): string {
   const from = cursor.taken;
-  skipString(cursor, what);
-  const bytes = cursor.since(from);
-  const start = cursor.offset - bytes.length;
-  const reader = new DumpReader(bytes, start);
+  return textSince(cursor, from, skipString(cursor, what), what);
+}
+
+/**
+ * Decodes the string that was skipped since `taken` was `from`. `length`: the result of {@link skipString}.
+ */
+export function textSince(cursor: Cursor, from: number, length: number, what: string): string {
+  const { source, position } = cursor;
+  const size = cursor.taken - from;
+  if ((source[position - size] ?? 0) < ENCODED) return source.latin1Slice(position - length, position);
+  const start = cursor.offset - size;
   try {
-    return readString(reader, what).toString('latin1');
+    return readString(new DumpReader(cursor.since(from), start), what).toString('latin1');
   } catch {
     return cursor.corrupt(`${what}, compressed`, start);
   }
 }
 
-export function skipString(cursor: Cursor, what: string): void {
+/** Returns the length of the string; 0 for an integer. */
+export function skipString(cursor: Cursor, what: string): number {
   const start = cursor.offset;
   const first = cursor.peek();
-  if (first === undefined || first < 0xc0) {
-    cursor.view(cursor.length(`the length of ${what}`), what);
-    return;
+  if (first === undefined || first < ENCODED) {
+    const length = cursor.length(`the length of ${what}`);
+    cursor.skip(length, what);
+    return length;
   }
   cursor.byte(what);
-  // An integer of 1, 2 or 4 bytes.
-  if (first <= 0xc2) return void cursor.view(1 << (first & 3), what);
-  if (first !== 0xc3) cursor.corrupt(`the length of ${what}`, start);
+  if (first < COMPRESSED) {
+    // An integer of 1, 2 or 4 bytes.
+    cursor.skip(1 << (first & 3), what);
+    return 0;
+  }
+  if (first !== COMPRESSED) cursor.corrupt(`the length of ${what}`, start);
   const size = cursor.length(`the compressed length of ${what}`);
-  cursor.length(`the length of ${what}`);
-  cursor.view(size, what);
+  const length = cursor.length(`the length of ${what}`);
+  cursor.skip(size, what);
+  return length;
 }
 
 function skipStrings(cursor: Cursor, count: number): void {

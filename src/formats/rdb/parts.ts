@@ -16,13 +16,13 @@
  * after them. So this file only needs to know where the values of each type end.
  */
 import { ByteWriter } from '../../store/base/bytes.ts';
-import { Crc64, crc64 } from '../../store/rdb/crc64.ts';
-import { FOOTER_BYTES, VERSION_FIELD_EXPIRY, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import { crc64 } from '../../store/rdb/crc64.ts';
+import { FOOTER_BYTES, KIND, VERSION_FIELD_EXPIRY, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
 import { writeInteger } from '../../store/rdb/primitives.ts';
 import { isKnownVersion } from '../../store/rdb/restore.ts';
 import { quoted } from '../format.ts';
-import type { Cursor, Input } from '../input.ts';
-import { type Extent, extentOf, readModule, readText, skipString } from './extents.ts';
+import { type Cursor, END, type Input } from '../input.ts';
+import { type Extent, extentOf, readModule, readText, skipString, textSince } from './extents.ts';
 
 /** RDB opcodes: the first bytes of parts. Any other byte is a value type. */
 export const PART = {
@@ -48,6 +48,8 @@ export const PART = {
 /** The auxiliary field that a node writes instead of a leased key, with its name. Redis ignores the field. */
 export const LEASED_KEY_FIELD = 'kvorum-leased-key';
 
+/** A longer string stays a dump, so that it is not decompressed on its way. */
+const SHORT_STRING_BYTES_MAX: number = 16 * 1024;
 const CHECKSUM_VERSION = 5;
 const MODULE_WITHOUT_FIELDS = 6;
 const MODULE_TYPE_BYTES = 9;
@@ -78,13 +80,26 @@ export interface Piece {
   readonly usage: readonly string[];
 }
 
+/**
+ * A short string without usage data. Building and checking its dump would cost more than the rest of its way.
+ */
+interface ShortString {
+  readonly kind: 'string';
+  readonly database: number;
+  readonly key: string;
+  readonly value: string;
+  readonly expiresAt: number | null;
+  /** The type byte, the key and the value, as they are in the file. */
+  readonly record: Buffer;
+}
+
 type Content =
   | { readonly kind: 'library'; readonly code: string }
   | { readonly kind: 'leased'; readonly database: number; readonly key: string }
   /** Content that kvorum can't represent. */
   | { readonly kind: 'foreign'; readonly what: string };
 
-export type Part = (Piece | Content) & { readonly offset: number };
+export type Part = (Piece | ShortString | Content) & { readonly offset: number };
 
 /**
  * State that earlier parts of the file set for later ones. A record parser runs again if its bytes were
@@ -98,14 +113,18 @@ interface State {
   key: string;
   expiresAt: number | null;
   usage: readonly string[];
+  /** The value whose items come next. */
+  open: OpenValue | null;
 }
 
-interface ValueStart {
-  readonly kind: 'value';
+interface OpenValue {
   /** The type byte and the header of the value. */
   readonly head: readonly Buffer[];
   readonly item: Extent['item'];
-  readonly count: number;
+  readonly offset: number;
+  /** Number of items that were not read yet. */
+  left: number;
+  first: boolean;
 }
 
 export async function isSnapshot(input: Input): Promise<boolean> {
@@ -114,7 +133,7 @@ export async function isSnapshot(input: Input): Promise<boolean> {
 
 /** Reads the first bytes of a snapshot. */
 export function readVersion(input: Input): Promise<number> {
-  input.checksum = new Crc64();
+  input.startChecksum();
   return input.read((cursor) => {
     const expected = 'REDIS or VALKEY, and a version';
     const version = Number(/^(?:REDIS|VALKEY)(\d+)$/.exec(cursor.characters(9, expected))?.[1]);
@@ -124,35 +143,59 @@ export function readVersion(input: Input): Promise<number> {
 
 /**
  * Reads from after the version to the end of the snapshot, which commands may follow. A collection of more
- * than `pieceBytes` is yielded in chunks.
+ * than `pieceBytes` is yielded in chunks. The parts come in runs (see `runs.ts`).
  */
-export async function* readParts(input: Input, version: number, pieceBytes: number): AsyncGenerator<Part> {
+export async function* readParts(
+  input: Input,
+  version: number,
+  pieceBytes: number,
+): AsyncGenerator<Iterable<Part>> {
   const newer = `a newer ${version >= VERSION_VALKEY ? 'Valkey' : 'Redis'} (format ${version})`;
   const writer = isKnownVersion(version) ? null : newer;
-  const state: State = { version, writer, database: 0, key: '', expiresAt: null, usage: [] };
-  for (;;) {
-    const { offset } = input;
-    const part = await input.read((cursor) => readPart(cursor, state));
-    if (part === 'end') return await readChecksum(input, version);
-    if (part === null) continue;
-    if (part.kind !== 'value') {
-      yield { ...part, offset };
-      continue;
-    }
-    const { database, key, expiresAt, usage } = state;
-    const { head, item } = part;
-    for (let left = part.count, first = true; first || left > 0; first = false) {
-      const { count, bytes } =
-        item === undefined
-          ? { count: 0, bytes: [] }
-          : await input.read((cursor) => readItems(cursor, item, left, pieceBytes));
-      left -= count;
-      const dump = withFooter([...head, ...bytes], version);
-      yield { kind: 'value', database, key, dump, first, last: left === 0, expiresAt, usage, offset };
-    }
-    state.expiresAt = null;
-    state.usage = [];
+  const state: State = { version, writer, database: 0, key: '', expiresAt: null, usage: [], open: null };
+  yield* input.readAll((cursor): Part | null | typeof END => {
+    if (state.open !== null) return readPiece(cursor, state, state.open, pieceBytes);
+    const { offset } = cursor;
+    if (cursor.peek() === KIND.string) return readStringKey(cursor, state);
+    const content = readPart(cursor, state);
+    return content === null || content === END ? content : { ...content, offset };
+  });
+  await readChecksum(input, version);
+}
+
+function readStringKey(cursor: Cursor, state: State): Part | null {
+  const { offset } = cursor;
+  cursor.byte('a type');
+  const key = (state.key = readText(cursor, 'a key'));
+  const from = cursor.taken;
+  const length = skipString(cursor, 'a value');
+  const { database, expiresAt, usage } = state;
+  if (length > SHORT_STRING_BYTES_MAX || usage.length > 0) {
+    state.open = {
+      head: [Buffer.of(KIND.string), cursor.since(from)],
+      item: undefined,
+      offset,
+      left: 0,
+      first: true,
+    };
+    return null;
   }
+  state.expiresAt = null;
+  const value = textSince(cursor, from, length, 'a value');
+  return { kind: 'string', database, key, value, expiresAt, record: cursor.since(0), offset };
+}
+
+function readPiece(cursor: Cursor, state: State, open: OpenValue, pieceBytes: number): Part {
+  const { version, database, key, expiresAt, usage } = state;
+  const { head, item, offset, first } = open;
+  const { count, bytes } =
+    item === undefined ? { count: 0, bytes: [] } : readItems(cursor, item, open.left, pieceBytes);
+  open.left -= count;
+  open.first = false;
+  const last = open.left === 0;
+  if (last) [state.open, state.expiresAt, state.usage] = [null, null, []];
+  const dump = withFooter([...head, ...bytes], version);
+  return { kind: 'value', database, key, dump, first, last, expiresAt, usage, offset };
 }
 
 /** Reads items of a collection. Returns how many were read, and their bytes prefixed with that count. */
@@ -180,8 +223,7 @@ export function withFooter(content: readonly Buffer[], version: number): Buffer 
 }
 
 async function readChecksum(input: Input, version: number): Promise<void> {
-  const checksum = input.checksum?.bytes();
-  input.checksum = null;
+  const checksum = input.endChecksum();
   if (version < CHECKSUM_VERSION || checksum === undefined) return;
   await input.read((cursor) => {
     const found = cursor.view(8, 'the checksum');
@@ -197,7 +239,8 @@ async function readChecksum(input: Input, version: number): Promise<void> {
 /**
  * Reads one part of the file. Returns null if the part has no content to import; it may still update `state`.
  */
-function readPart(cursor: Cursor, state: State): Content | ValueStart | 'end' | null {
+function readPart(cursor: Cursor, state: State): Content | typeof END | null {
+  const { offset } = cursor;
   const type = cursor.byte('the next key or the end of the snapshot');
   const numbers = (count: number): null => {
     for (let left = count; left > 0; left--) cursor.length('a number');
@@ -228,7 +271,7 @@ function readPart(cursor: Cursor, state: State): Content | ValueStart | 'end' | 
     case PART.module:
       return readModuleData(cursor);
     case PART.end:
-      return 'end';
+      return END;
     case PART.expiresMs:
       state.expiresAt = Number(cursor.view(8, 'an expiry time').readBigInt64LE());
       return null;
@@ -247,8 +290,9 @@ function readPart(cursor: Cursor, state: State): Content | ValueStart | 'end' | 
       const from = cursor.taken;
       head?.(cursor);
       const bytes = [cursor.since(0).subarray(0, 1), cursor.since(from)];
-      const count = item === undefined ? 0 : cursor.length('the number of elements');
-      return { kind: 'value', head: bytes, item, count };
+      const left = item === undefined ? 0 : cursor.length('the number of elements');
+      state.open = { head: bytes, item, offset, left, first: true };
+      return null;
     }
   }
 }

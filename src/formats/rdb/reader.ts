@@ -1,10 +1,21 @@
-/** Turns a snapshot of Redis into commands: RESTORE for most values, and several commands for large ones. */
+/**
+ * Turns a snapshot of Redis into commands: SET for short strings, RESTORE for most values, and several
+ * commands for large ones.
+ */
 import { dumpOf } from '../../store/rdb/dump.ts';
 import { KIND } from '../../store/rdb/kinds.ts';
 import { isString } from '../../store/types/value.ts';
-import { addingCommands, type Command, LARGE_BYTES, restoreCommand, withProducers } from '../commands.ts';
+import {
+  addingCommands,
+  type Command,
+  LARGE_BYTES,
+  restoreCommand,
+  setCommand,
+  withProducers,
+} from '../commands.ts';
 import { describeLeased, quoted, type ReadCommand, type ReaderOptions } from '../format.ts';
 import { CorruptFile, type Input } from '../input.ts';
+import { flatMapRuns } from '../runs.ts';
 import { type Part, type Piece, readParts, readVersion } from './parts.ts';
 import { decode, relabelled } from './values.ts';
 
@@ -19,17 +30,10 @@ export async function* readRdb(
   input: Input,
   reading: ReaderOptions,
   pieceBytes: number = LARGE_BYTES,
-): AsyncGenerator<ReadCommand> {
+): AsyncGenerator<Iterable<ReadCommand>> {
   try {
-    for await (const part of readParts(input, await readVersion(input), pieceBytes)) {
-      const { offset } = part;
-      if (part.kind === 'foreign') reading.leaveOut(part.what, offset);
-      else if (part.kind === 'leased') reading.leaveOut(describeLeased(part.key), offset, part.key);
-      else if (part.kind === 'library')
-        yield { args: ['FUNCTION', 'LOAD', 'REPLACE', part.code], database: 0, offset };
-      else if (part.expiresAt === null || !reading.skipsExpired?.({ ...part, expiresAt: part.expiresAt }))
-        for (const args of commandsFor(part, input, reading)) yield { args, database: part.database, offset };
-    }
+    const parts = readParts(input, await readVersion(input), pieceBytes);
+    yield* flatMapRuns(parts, (part) => commandsIn(part, input, reading));
   } catch (error) {
     if (!(error instanceof CorruptFile)) throw error;
     // Unlike a truncated log, a truncated snapshot has no usable prefix, so `wholeTo` is dropped.
@@ -37,10 +41,35 @@ export async function* readRdb(
   }
 }
 
-function* commandsFor(piece: Part & Piece, input: Input, reading: ReaderOptions): Generator<Command> {
-  const { key, dump, first, last, expiresAt, usage, offset } = piece;
-  // RESTORE treats 0 as no expiry time, so an expiry time of 0 or less, which is long past, becomes 1.
-  const deadline = expiresAt === null ? null : Math.max(1, Math.min(expiresAt, Number.MAX_SAFE_INTEGER));
+function commandsIn(part: Part, input: Input, reading: ReaderOptions): Iterable<ReadCommand> {
+  const { offset } = part;
+  if (part.kind === 'library')
+    return [{ args: ['FUNCTION', 'LOAD', 'REPLACE', part.code], database: 0, offset }];
+  if (part.kind === 'foreign') reading.leaveOut(part.what, offset);
+  else if (part.kind === 'leased') reading.leaveOut(describeLeased(part.key), offset, part.key);
+  else {
+    const { database, key, expiresAt } = part;
+    const first = part.kind === 'string' || part.first;
+    if (expiresAt !== null && reading.skipsExpired?.({ database, expiresAt, first })) return [];
+    // An expiry time of 0 or less is long past, but no command takes it as that.
+    const deadline = expiresAt === null ? null : Math.max(1, Math.min(expiresAt, Number.MAX_SAFE_INTEGER));
+    if (part.kind === 'string') return [{ args: setCommand(key, part.value, deadline), database, offset }];
+    return withPlace(commandsFor(part, deadline, input, reading), database, offset);
+  }
+  return [];
+}
+
+function* withPlace(commands: Iterable<Command>, database: number, offset: number): Generator<ReadCommand> {
+  for (const args of commands) yield { args, database, offset };
+}
+
+function* commandsFor(
+  piece: Part & Piece,
+  deadline: number | null,
+  input: Input,
+  reading: ReaderOptions,
+): Generator<Command> {
+  const { key, dump, first, last, usage, offset } = piece;
   const small = first && last && dump.length <= LARGE_BYTES;
   if (small && dump[0] === KIND.string && !reading.check)
     return yield restoreCommand(key, relabelled(dump), deadline, usage);

@@ -32,11 +32,20 @@ export class ProducerReplay {
   }
 
   /** Returns the commands to run instead of this one. */
-  *commandsFor(args: Command, offset: number, { leaveOut, warn }: ReaderOptions): Generator<Command> {
+  commandsFor(args: Command, offset: number, reading: ReaderOptions): Iterable<Command> {
     const name = args[0]?.toUpperCase();
-    if (name === 'XADD') return yield* this.#added(args, (what) => leaveOut(what, offset));
+    if (name === 'SET') return [args];
+    if (name === 'XADD') return this.#added(args, (what) => reading.leaveOut(what, offset));
     // Redis restores the producers in a dump by itself.
-    for (const each of name === 'RESTORE' && !this.#isForeign ? restored(args) : [args]) {
+    return this.#accepted(name === 'RESTORE' && !this.#isForeign ? restored(args) : [args], offset, reading);
+  }
+
+  *#accepted(
+    commands: Iterable<Command>,
+    offset: number,
+    { leaveOut, warn }: ReaderOptions,
+  ): Generator<Command> {
+    for (const each of commands) {
       if (!this.#isForeign && recordsContentHash(each)) warn?.(CONTENT_HASH_WARNING, offset);
       const accepted = this.#xnackObjection === null ? each : withoutReleases(each);
       if (accepted === null) leaveOut(`${described(each)}, which ${this.#xnackObjection}`, offset, each[1]);

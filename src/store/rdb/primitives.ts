@@ -15,7 +15,7 @@ import { compress, decompress } from './lzf.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { APPEND_STEPS } from '../base/steps.ts';
 
-const ENCODED = 0xc0;
+export const ENCODED = 0xc0;
 export const COMPRESSED = 0xc3;
 const LENGTH_32 = 0x80;
 const LENGTH_64 = 0x81;

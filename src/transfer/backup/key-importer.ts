@@ -1,6 +1,6 @@
 /** Writes the keys of a loaded backup to a target, and counts what becomes of them. */
 import { CliError } from '../../common/cli-error.ts';
-import { inBatchesOf } from '../../files/batches.ts';
+import { batchesOfRuns, inBatchesOf } from '../../files/batches.ts';
 import type { ReadCommand } from '../../formats/format.ts';
 import { described } from '../../formats/replay/checks.ts';
 import { ReplyError } from '../../resp-client/replies.ts';
@@ -80,14 +80,14 @@ export class KeyImporter {
   }
 
   async import(store: StateMachine): Promise<void> {
-    for await (const batch of inBatchesOf(this.#singleCommands(store))) {
+    for await (const batch of batchesOfRuns(this.#singleCommands(store))) {
       await this.#steps.verify();
       await this.#run(batch);
     }
   }
 
   /** Yields the command of each key that needs only one, and imports the other keys meanwhile. */
-  async *#singleCommands(store: StateMachine): AsyncGenerator<KeyCommand> {
+  async *#singleCommands(store: StateMachine): AsyncGenerator<KeyCommand[]> {
     for (const each of selectedKeys(store, this.#selection)) {
       if (isLeased(each) || isExpired(each.image, Date.now() + this.#clockOffsetMs)) {
         this.#counts[isLeased(each) ? 'leased' : 'expired'] += 1;
@@ -96,7 +96,7 @@ export class KeyImporter {
       const { staging, final } = keyCommandsOf(each, this.#selection.replaces);
       const common = { database: this.#selection.toDatabase ?? each.database, offset: 0, isFinal: false };
       const command = { ...common, args: final, isFinal: true };
-      if (staging === null) yield command;
+      if (staging === null) yield [command];
       else
         try {
           await this.#steps.verify();

@@ -7,6 +7,7 @@ import { coverOf } from '../../backup/shard-part.ts';
 import type { Entry } from '../../formats/format.ts';
 import { CorruptFile, Input } from '../../formats/input.ts';
 import { readParts, readVersion } from '../../formats/rdb/parts.ts';
+import { flatMapRuns } from '../../formats/runs.ts';
 import { type Address, ConnectionLost, nameOf } from '../../resp-client/address.ts';
 import { CliError } from '../../common/cli-error.ts';
 import type { ClusterLink } from './cluster-link.ts';
@@ -94,18 +95,21 @@ export async function* entriesOfShards(
   snapshots: readonly Snapshot[],
   only: number | null,
   sizes: Map<number, number>,
-): AsyncGenerator<Entry> {
-  const turns = snapshots.map(({ input, version }) => ({ input, entries: entriesIn(input, version, null) }));
+): AsyncGenerator<Iterable<Entry>> {
+  const turns = snapshots.map(({ input, version }) => ({
+    input,
+    entries: flatMapRuns(entriesIn(input, version, null), (entry): Entry[] => {
+      if (entry.kind === 'library') return input === snapshots[0]?.input ? [entry] : [];
+      const database = entry.database ?? 0;
+      sizes.set(database, (sizes.get(database) ?? 0) + 1);
+      return database === (only ?? database) ? [entry] : [];
+    }),
+  }));
   for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
     const { input, entries } = turn;
     const end = input.offset + TURN_BYTES;
     for (let next = await entries.next(); next.done !== true; next = await entries.next()) {
-      const entry = next.value;
-      if (entry.kind !== 'library') {
-        const database = entry.database ?? 0;
-        sizes.set(database, (sizes.get(database) ?? 0) + 1);
-        if (database === (only ?? database)) yield entry;
-      } else if (input === snapshots[0]?.input) yield entry;
+      yield next.value;
       if (input.offset < end) continue;
       turns.push(turn);
       break;
@@ -117,13 +121,15 @@ export async function* entriesIn(
   snapshot: Input,
   version: number,
   only: number | null,
-): AsyncGenerator<Entry> {
+): AsyncGenerator<Iterable<Entry>> {
   try {
-    for await (const part of readParts(snapshot, version, Infinity)) {
-      if (part.kind === 'library') yield part;
-      else if (part.kind !== 'foreign' && part.database === (only ?? part.database))
-        yield part.kind === 'leased' ? part : { ...part, kind: 'dump', dump: part.dump.toString('latin1') };
-    }
+    yield* flatMapRuns(readParts(snapshot, version, Infinity), (part): Entry[] => {
+      if (part.kind === 'library') return [part];
+      if (part.kind === 'foreign' || part.database !== (only ?? part.database)) return [];
+      if (part.kind !== 'value') return [part];
+      const { database, key, expiresAt, dump } = part;
+      return [{ kind: 'dump', database, key, expiresAt, dump: dump.toString('latin1') }];
+    });
   } catch (error) {
     if (!(error instanceof CorruptFile) || error.wholeTo === null) throw error;
     throw new CliError(

@@ -4,6 +4,7 @@
  */
 import { EVERY_SLOT } from '../../backup/shard-part.ts';
 import type { Entry } from '../../formats/format.ts';
+import type { Runs } from '../../formats/runs.ts';
 import { CliError } from '../../common/cli-error.ts';
 import type { LeaveOut } from './key-reader.ts';
 import type { ClusterLink } from '../cluster/cluster-link.ts';
@@ -34,7 +35,7 @@ export interface Origin {
   /** The RDB version that the entries need. If it is not null, the entries can be read only once. */
   readonly version: number | null;
   /** Yields the libraries, and the keys of one database or of all. */
-  entries(only: number | null, leaveOut: LeaveOut): AsyncIterable<Entry>;
+  entries(only: number | null, leaveOut: LeaveOut): Runs<Entry>;
 }
 
 type OnForbidden = (selectable: readonly number[]) => void;
@@ -160,10 +161,15 @@ function scanned(
     caveat,
     version: null,
     async *entries(only, leaveOut) {
-      yield* librariesOf(read);
+      for await (const library of librariesOf(read)) yield [library];
       for (const place of places)
         if (place.database === (only ?? place.database))
-          yield* inKnownEncodings(place.read, scan(place.read, place.database, isKvorum), leaveOut);
+          for await (const entry of inKnownEncodings(
+            place.read,
+            scan(place.read, place.database, isKvorum),
+            leaveOut,
+          ))
+            yield [entry];
       await verify?.();
     },
   };

@@ -30,15 +30,16 @@ function newerServer(store: Store, before: (name: string) => void = () => {}, me
 
 async function exportInto(target: Store, read: Read): Promise<string[]> {
   const leftOut: string[] = [];
-  for await (const entry of (await offlineOrigin(read)).entries(null, (what) => void leftOut.push(what)))
-    if (entry.kind === 'dump')
-      target.execute([
-        'RESTORE',
-        entry.key,
-        entry.expiresAt ?? 0,
-        Buffer.from(entry.dump, 'latin1'),
-        'ABSTTL',
-      ]);
+  for await (const run of (await offlineOrigin(read)).entries(null, (what) => void leftOut.push(what)))
+    for (const entry of run)
+      if (entry.kind === 'dump')
+        target.execute([
+          'RESTORE',
+          entry.key,
+          entry.expiresAt ?? 0,
+          Buffer.from(entry.dump, 'latin1'),
+          'ABSTTL',
+        ]);
   return leftOut;
 }
 

@@ -240,15 +240,16 @@ async function applySnapshot(
   let lastKey: string | undefined;
   try {
     const input = new Input('the snapshot of Redis', snapshot);
-    for await (const { args, database } of readRdb(input, batches.reading, BATCH_BYTES_MAX)) {
-      const isLibrary = args[0] === 'FUNCTION';
-      if (!isLibrary || takesFunctions) batches.add(args, database);
-      if (!isLibrary && args[0] !== 'XGROUP' && args[1] !== lastKey) {
-        lastKey = args[1];
-        attempt.reporter.keys++;
+    for await (const run of readRdb(input, batches.reading, BATCH_BYTES_MAX))
+      for (const { args, database } of run) {
+        const isLibrary = args[0] === 'FUNCTION';
+        if (!isLibrary || takesFunctions) batches.add(args, database);
+        if (!isLibrary && args[0] !== 'XGROUP' && args[1] !== lastKey) {
+          lastKey = args[1];
+          attempt.reporter.keys++;
+        }
+        if (batches.isFull) await batches.flush(false);
       }
-      if (batches.isFull) await batches.flush(false);
-    }
   } catch (error) {
     throw error instanceof FileError ? new CliError(error.message, { cause: error }) : error;
   }

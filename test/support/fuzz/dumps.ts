@@ -2,6 +2,7 @@
 import { createReadStream, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Input } from '../../../src/formats/input.ts';
+import { dumpOf } from '../../../src/store/rdb/dump.ts';
 import { readParts, readVersion, withFooter } from '../../../src/formats/rdb/parts.ts';
 import { FOOTER_BYTES, KIND, VERSION_FIELD_EXPIRY } from '../../../src/store/rdb/kinds.ts';
 import { FuzzedStore, KEY } from './store.ts';
@@ -48,8 +49,10 @@ export async function validDumps(): Promise<string[]> {
     .map((line) => (JSON.parse(line) as [string, string])[1]);
   for (const file of globSync(join(FIXTURES, '**/{saved,all-types,unpacked}.rdb')).sort()) {
     const input = new Input(file, createReadStream(file));
-    for await (const part of readParts(input, await readVersion(input), Infinity))
-      if (part.kind === 'value') dumps.push(part.dump.toString('latin1'));
+    for await (const run of readParts(input, await readVersion(input), Infinity))
+      for (const part of run)
+        if (part.kind === 'value') dumps.push(part.dump.toString('latin1'));
+        else if (part.kind === 'string') dumps.push(dumpOf(part.value, 0) ?? '');
   }
   for (const commands of OWN_VALUES) {
     const store = new FuzzedStore();
