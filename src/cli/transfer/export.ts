@@ -81,10 +81,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   };
   let written: number;
   try {
-    const entries = flatMapRuns(entriesOf(origin, only, leaveOut, checkDatabases), (entry) => {
-      progress.advance(entry.kind === 'library' ? 0 : 1, 1);
-      return [entry];
-    });
+    const entries = entriesOf(origin, only, leaveOut, progress, checkDatabases);
     const forHashes =
       format === 'csv' && options.table?.key === undefined ? '--key <name> for a table of hashes, ' : '';
     written = await writeEntries(sink, encoder, entries, ({ message }) =>
@@ -140,9 +137,11 @@ async function* entriesOf(
   origin: Origin,
   only: number | null,
   leaveOut: (what: string) => void,
+  progress: Progress | null = null,
   verify: () => void = () => {},
 ): AsyncGenerator<Iterable<Entry>> {
   yield* flatMapRuns(origin.entries(only, leaveOut), (entry): Entry[] => {
+    progress?.advance(entry.kind === 'library' ? 0 : 1, 1);
     if (entry.kind === 'leased') {
       leaveOut(describeLeased(entry.key));
       return [];

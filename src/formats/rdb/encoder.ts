@@ -40,7 +40,10 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
   return {
     head,
     entry(entry) {
-      if (writer.length >= SHARED_BYTES) writer = new ByteWriter(2 * SHARED_BYTES);
+      if (writer.length >= SHARED_BYTES) {
+        counted(writer.view());
+        writer = new ByteWriter(2 * SHARED_BYTES);
+      }
       const from = writer.length;
       const database = entry.kind === 'library' ? selected : (entry.database ?? 0);
       if (database !== selected) {
@@ -50,9 +53,10 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
       writeEntry(writer, entry);
       selected = database;
       needed = Math.max(needed, versionNeeded(entry));
-      return counted(writer.view().subarray(from));
+      return writer.view().subarray(from);
     },
     end() {
+      counted(writer.view());
       const end = counted(Buffer.of(PART.end));
       if (fixed !== null || needed === VERSION)
         return { tail: Buffer.concat([end, checksum.bytes()]), head: null };
