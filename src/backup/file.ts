@@ -26,7 +26,8 @@ const BLOCK_BYTES = 128 * 1024;
 /** Largest frame or block that is read, so that a corrupt length can't cause a large allocation. */
 const FRAME_BYTES_MAX = 4 * 1024 * 1024;
 const ZSTD = { chunkSize: BLOCK_BYTES, params: { [constants.ZSTD_c_compressionLevel]: 1 } };
-const ZSTD_READ = { chunkSize: BLOCK_BYTES, maxOutputLength: FRAME_BYTES_MAX };
+/** A chunk that a block fills exactly would take a second call in the thread pool. */
+const ZSTD_READ = { chunkSize: BLOCK_BYTES + 64, maxOutputLength: FRAME_BYTES_MAX };
 const [compress, expand] = [promisify(zstdCompress), promisify(zstdDecompress)];
 
 /** A stream of chunks of any size. A chunk must not be modified after it has been yielded. */

@@ -19,6 +19,8 @@ import { SHARDS_FILE } from './shard-part.ts';
 import type { Environment, BackupTarget } from './target.ts';
 import type { TimestampLimit } from './timestamp-limit.ts';
 
+const READ_OPTIONS = { highWaterMark: 2 ** 20 };
+
 export const CHOOSE_SHARDS =
   'pass --shard <name> to restore them one by one, or --merge to restore all of them into a single shard';
 
@@ -79,7 +81,7 @@ async function loadFile(source: string, environment: Environment): Promise<Loade
     const at = source.lastIndexOf('/');
     return withTarget(source.slice(0, at), environment, (target) => loadFrom(target, source.slice(at + 1)));
   }
-  if (!(await isSnapshot(source))) return loadBackup(source, createReadStream(source));
+  if (!(await isSnapshot(source))) return loadBackup(source, createReadStream(source, READ_OPTIONS));
   const store = new StateMachine();
   await decodeSnapshotFile(store.beginRestore(), source);
   return { store, clusterId: null, time: store.time, completeUntil: store.time };
