@@ -66,9 +66,10 @@ export class Frame {
     return this.#bytes.toString(encoding, this.#skip(length), this.#at);
   }
 
-  /** Reads the next string into a buffer of its own. */
+  /** Reads the next string as a buffer, which keeps at most twice its size in memory. */
   buffer(length: number): Buffer {
-    return Buffer.from(this.#bytes.subarray(this.#skip(length), this.#at));
+    const part = this.#bytes.subarray(this.#skip(length), this.#at);
+    return 2 * length > part.buffer.byteLength ? part : Buffer.from(part);
   }
 
   #skip(length: number): number {
