@@ -22,6 +22,19 @@ const HEADER_BYTES = 8;
  */
 export type SharedReply = readonly [index: number, status?: number, body?: unknown];
 
+/** Otherwise a frame holds one command, which gets the same response as in JSON. */
+export function acceptsFrames({ accept }: { readonly accept?: string | undefined }): boolean {
+  return accept?.includes(FRAME_TYPE) === true;
+}
+
+export function encodeCommands(commands: readonly (readonly string[])[]): Buffer {
+  const strings: string[] = [];
+  return encodeFrame(
+    commands.map((args) => args.map((arg) => (strings.push(arg), arg.length))),
+    strings,
+  );
+}
+
 /** Returns the idempotency key of a command from that of its request. */
 export function commandKeyOf(requestKey: string, index: number): string {
   return `${requestKey}.${index}`;
@@ -90,6 +103,11 @@ export class FrameReader {
 
   constructor(onFrame: (frame: Frame) => void) {
     this.#onFrame = onFrame;
+  }
+
+  /** Whether a part of a frame has arrived. */
+  get isInFrame(): boolean {
+    return this.#bytes > 0;
   }
 
   push(chunk: Buffer): void {

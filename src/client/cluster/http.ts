@@ -34,6 +34,8 @@ export interface HttpRequest {
   readonly body?: string | Buffer | undefined;
   /** Whether the process may exit while the request is in flight. */
   readonly isBackground?: boolean;
+  /** Returns the body as a frame, which may be shorter. */
+  readonly asFrame?: () => Buffer;
   /** Receives a body of frames while it arrives. */
   readonly frames?: FrameReader;
 }
@@ -115,9 +117,12 @@ export class Endpoint {
       const onData = (data: Buffer | null): void => {
         try {
           const isComplete = data === null || parser.push(data);
-          const frames = parser.headers.get('content-type') === FRAME_TYPE ? request.frames : undefined;
+          const frames =
+            parser.headers.get('content-type')?.startsWith(FRAME_TYPE) === true ? request.frames : undefined;
           if (frames !== undefined) for (const chunk of parser.takeChunks()) frames.push(chunk);
-          if (!isComplete) return void (progressAt = realClock.now());
+          // A complete reply is no progress for the other commands of its request.
+          if (frames?.isInFrame !== false) progressAt = realClock.now();
+          if (!isComplete) return;
           resolve(responseOf(parser, frames !== undefined));
         } catch (error) {
           return fail(error as Error);

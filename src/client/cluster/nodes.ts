@@ -2,6 +2,7 @@
  * The nodes of a cluster, and which of them gets the next request. All requests go to the current node until
  * it fails. Any node can serve them, but a leader saves a hop, so the client looks for one in the background.
  */
+import { FRAME_TYPE } from '../../common/frame.ts';
 import { StoreError } from '../../files/errors.ts';
 import { onAbort } from '../signals.ts';
 import {
@@ -12,7 +13,7 @@ import {
   Silence,
   type SilenceListener,
 } from './http.ts';
-import { failureOf, ResponseFailure } from './responses.ts';
+import { BODY_TOO_LARGE, failureOf, ResponseFailure, UNSUPPORTED_TYPE } from './responses.ts';
 import { realClock } from '../../time/real-clock.ts';
 
 /** Further requests wait in the client. Renewals and waits for locks are not counted. */
@@ -124,11 +125,8 @@ export class Nodes {
       listener?.notify(silence);
     };
     try {
-      const response = await node.send(
-        request,
-        silentMs,
-        signal,
-        listener && { afterMs: listener.afterMs, notify },
+      const response = await sendFitting(request, (each) =>
+        node.send(each, silentMs, signal, listener && { afterMs: listener.afterMs, notify }),
       );
       const failure = failureOf(node.host, response);
       if (failure !== null) throw failure;
@@ -226,4 +224,16 @@ export class Nodes {
   #abortPolls(): void {
     for (const poll of this.#polls) poll.abort();
   }
+}
+
+/** A value that fits into a shared request must also fit into its retry, although JSON makes it longer. */
+async function sendFitting(
+  request: HttpRequest,
+  send: (request: HttpRequest) => Promise<HttpResponse>,
+): Promise<HttpResponse> {
+  const response = await send(request);
+  if (response.status !== BODY_TOO_LARGE || request.asFrame === undefined) return response;
+  const headers = { ...request.headers, 'content-type': FRAME_TYPE };
+  const second = await send({ ...request, headers, body: request.asFrame() });
+  return second.status === UNSUPPORTED_TYPE ? response : second;
 }

@@ -5,7 +5,8 @@ import { type HttpResponse, statusText } from './http.ts';
 
 /** Every successful response of a node to this client has one of these fields. */
 const RESULT_FIELDS = ['result', 'succeeded', 'token', 'items', 'deleted'];
-const BODY_TOO_LARGE = 413;
+export const BODY_TOO_LARGE = 413;
+export const UNSUPPORTED_TYPE = 415;
 export const URL_TOO_LONG: ReadonlySet<number> = new Set([414, 431]);
 /** Statuses with which a proxy rejects a request on purpose. */
 const DENIED: ReadonlySet<number> = new Set([400, 401, 403]);

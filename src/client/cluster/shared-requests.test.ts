@@ -5,11 +5,14 @@ import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { folder } from '../../../test/support/resources.ts';
-import { encodeFrame, FRAME_TYPE } from '../../common/frame.ts';
+import { acceptsFrames, encodeFrame, FRAME_TYPE } from '../../common/frame.ts';
 import { httpUrlOf } from '../../server/addresses.ts';
 import { readConfig } from '../../server/config/read.ts';
 import { type RunningServer, startServer } from '../../server/server.ts';
 import { connect, type ConnectOptions } from '../index.ts';
+
+/** The limit of the proxy. */
+const BODY_BYTES_MAX = 2_100_000;
 
 const dataDir = folder(afterAll);
 let node: RunningServer;
@@ -28,7 +31,8 @@ async function proxied(intercept?: Intercept, options?: ConnectOptions) {
   const seen = { shared: 0, single: 0, bytes: 0 };
   const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const body = await buffer(request);
-    const isShared = request.headers['content-type'] === FRAME_TYPE;
+    if (body.length > BODY_BYTES_MAX) return void response.writeHead(413).end();
+    const isShared = acceptsFrames(request.headers);
     seen[isShared ? 'shared' : 'single']++;
     const pass = async () => {
       const headers = request.headers as Record<string, string>;
@@ -125,6 +129,17 @@ test.for<[string, Intercept]>([
   const { kv } = await proxied(intercept, { timeout: 8000 });
   expect(sorted(await times(20, () => kv.counter('n').add()))).toEqual(upTo(20));
   expect(await kv.execute(['GET', 'n'], { signal: new AbortController().signal })).toBe('20');
+});
+
+test('a value that fits only as bytes can be sent again', async () => {
+  const { kv } = await proxied(async (response, pass) => (await pass(), response.destroy()));
+  expect(await kv.execute(['RPUSH', 'list', randomBytes(2_000_000)])).toBe(1);
+});
+
+test('calls are sent as JSON after a firewall has rejected a shared request', async () => {
+  const { kv, seen } = await proxied((response) => response.writeHead(403).end());
+  for (const count of upTo(3)) expect(await kv.counter('n').add()).toBe(count);
+  expect(seen).toMatchObject({ shared: 1, single: 3 });
 });
 
 test('a reply that is too long to store still arrives from a request that was silent', async () => {

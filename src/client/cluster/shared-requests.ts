@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import {
   commandKeyOf,
-  encodeFrame,
+  encodeCommands,
   type Frame,
   FRAME_TYPE,
   FrameReader,
@@ -18,10 +18,11 @@ import type { Strings, Value } from '../../common/value.ts';
 import { StoreError } from '../../files/errors.ts';
 import type { Command, RequestOptions } from '../backend.ts';
 import { KEYED_COMMANDS, mayWrite } from '../command-keys.ts';
+import { hasCode } from '../errors.ts';
 import type { HttpRequest, HttpResponse } from './http.ts';
 import { REQUESTS_IN_FLIGHT_MAX } from './nodes.ts';
 import { type FirstAttempt, PROBLEMS, type Requests } from './requests.ts';
-import { failureOf } from './responses.ts';
+import { failureOf, ResponseFailure, UNSUPPORTED_TYPE } from './responses.ts';
 import { type JsonReply, nameOf, valueOf } from './wire.ts';
 import { nextTurn, realClock } from '../../time/real-clock.ts';
 
@@ -31,7 +32,9 @@ const COMMANDS_IN_FLIGHT_MAX = 256;
 const REQUEST_BYTES_MAX = 64 * 1024;
 /** Counted for each argument, so that a full request stays below `SHARED_ARGUMENTS_MAX`. */
 const ARGUMENT_BYTES = 8;
-const HEADERS = { ...PROBLEMS, 'content-type': FRAME_TYPE } as const;
+/** After a node or a firewall has rejected frames, calls are sent as JSON for this long. */
+const PAUSE_MS = 60_000;
+const HEADERS = { accept: `${FRAME_TYPE}, ${PROBLEMS.accept}`, 'content-type': FRAME_TYPE };
 const SUCCEEDED: HttpResponse = {
   status: 200,
   isReplayed: false,
@@ -51,6 +54,7 @@ interface Call {
 
 export class SharedRequests {
   readonly requests: Requests;
+  pausedUntil = 0;
   /** The calls from `#next` on are waiting. */
   #queue: Call[] = [];
   #next = 0;
@@ -85,7 +89,11 @@ export class SharedRequests {
     const { requests } = this;
     const { args, name, isWrite, strings, result } = call;
     const send = async (): Promise<Value> => {
-      const body = await requests.run(requests.command(args), { name, isWrite, signal, first });
+      const request = {
+        ...requests.command(args),
+        ...(args.length <= SHARED_ARGUMENTS_MAX && { asFrame: () => encodeCommands([args]) }),
+      };
+      const body = await requests.run(request, { name, isWrite, signal, first });
       return valueOf((body as { result: JsonReply }).result, name, strings);
     };
     send().then(result.resolve, result.reject);
@@ -106,16 +114,17 @@ export class SharedRequests {
 
   #flush(): void {
     this.#isScheduled = false;
-    // During a failure, each call's own timeout is running.
-    if (this.requests.nodes.failingSince !== null)
-      while (this.#next < this.#queue.length) this.sendAlone(this.#queue[this.#next++] as Call);
-    while (this.#requestsInFlight < REQUESTS_IN_FLIGHT_MAX) {
+    const isPaused = realClock.now() < this.pausedUntil;
+    while (!isPaused && this.#requestsInFlight < REQUESTS_IN_FLIGHT_MAX) {
       const calls = this.#take(Math.min(SHARED_COMMANDS_MAX, COMMANDS_IN_FLIGHT_MAX - this.#callsInFlight));
       if (calls.length === 0) break;
       this.#callsInFlight += calls.length;
       this.#requestsInFlight++;
       void new SharedRequest(this, calls).send();
     }
+    // During a failure, the timeouts of the waiting calls must run.
+    if (isPaused || this.requests.nodes.failingSince !== null)
+      while (this.#next < this.#queue.length) this.sendAlone(this.#queue[this.#next++] as Call);
     if (2 * this.#next < this.#queue.length) return;
     this.#queue = this.#queue.slice(this.#next);
     this.#next = 0;
@@ -163,6 +172,7 @@ class SharedRequest {
       notify: (): void => this.#forEach((index) => this.#continueAlone(index, Promise.withResolvers())),
     };
     let failure: Error;
+    let isTypeRejected: boolean;
     try {
       const request = this.#encode();
       const response = await requests.nodes.send(request, requests.timeoutMs, this.#end.signal, 0, listener);
@@ -170,17 +180,17 @@ class SharedRequest {
       // The whole request may be rejected for its size or type, so each command gets its own response.
       const code = response.status >= 400 ? 'UNAVAILABLE' : 'UNKNOWN';
       failure = new StoreError(code, `${this.#host}: no reply, with status ${response.status}`);
+      isTypeRejected = response.status === UNSUPPORTED_TYPE;
     } catch (error) {
       failure = error as Error;
+      isTypeRejected =
+        hasCode(error, 'INVALID_OPTION') || (error instanceof ResponseFailure && error.kind === 'denied');
     }
+    if (isTypeRejected) this.#owner.pausedUntil = realClock.now() + PAUSE_MS;
     this.#forEach((index) => this.#finish(index, failure));
   }
 
   #encode(): HttpRequest {
-    const strings: string[] = [];
-    const lengths = (this.#calls as Call[]).map(({ args }) =>
-      args.map((arg) => (strings.push(arg), arg.length)),
-    );
     const frames = new FrameReader((frame) => {
       for (const reply of frame.json() as SharedReply[]) this.#accept(reply, frame);
     });
@@ -188,7 +198,7 @@ class SharedRequest {
       method: 'POST',
       path: this.#owner.requests.path('/v1/command'),
       headers: { ...HEADERS, 'idempotency-key': this.#key, 'idempotency-since': this.#since },
-      body: encodeFrame(lengths, strings),
+      body: encodeCommands((this.#calls as Call[]).map(({ args }) => args)),
       frames,
     };
   }

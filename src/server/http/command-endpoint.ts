@@ -7,6 +7,7 @@
  * posts JSON to another site, and a node never approves it.
  */
 import type { FastifyInstance } from 'fastify';
+import { acceptsFrames } from '../../common/frame.ts';
 import type { Call } from '../../store/command.ts';
 import type { Users } from '../access/users.ts';
 import type { Command, PureCommand } from '../commands/context.ts';
@@ -51,12 +52,11 @@ export function addCommandEndpoint(
     const route = { bodyLimit: options.maxRequestBytes, config };
     scope.post('/v1/command', route, async (request, reply) => {
       const { body } = request;
-      if (body instanceof SharedCommands)
+      if (body instanceof SharedCommands && acceptsFrames(request.headers))
         return serveInEngine(options, request, reply, 'lease', (caller) =>
           new SharedResponse(caller, clientOf).serve(body),
         );
-      if (!Array.isArray(body) || body.length === 0) throw new HttpError(400, 'ERR', NO_ARGUMENTS);
-      const args = body.map((item) => bytesFrom(item, NO_ARGUMENTS));
+      const args = argumentsOf(body);
       idempotencyKeyOf(request);
       const command = resolve(args);
       const serve = async (caller: Caller): Promise<{ result: Json }> => {
@@ -71,6 +71,12 @@ export function addCommandEndpoint(
     });
     done();
   });
+}
+
+function argumentsOf(body: unknown): readonly string[] {
+  if (body instanceof SharedCommands && body.commands.length === 1) return body.commands[0] ?? [];
+  if (!Array.isArray(body) || body.length === 0) throw new HttpError(400, 'ERR', NO_ARGUMENTS);
+  return body.map((item) => bytesFrom(item, NO_ARGUMENTS));
 }
 
 async function run(caller: Caller, command: Command, args: readonly string[]): Promise<Json> {

@@ -1,7 +1,7 @@
 /** Tracks the HTTP responses that a node has to complete before it stops. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyInstance, FastifyReply } from 'fastify';
-import { FRAME_TYPE } from '../../common/frame.ts';
+import { acceptsFrames } from '../../common/frame.ts';
 import { REJECTION_HEADER } from '../../transport/identity.ts';
 import { systemClock } from '../clock.ts';
 import { drain } from '../sockets/drain.ts';
@@ -74,7 +74,7 @@ function reject(reply: FastifyReply): void {
 
 /** A shared request sends its first replies while other commands still run. */
 function isRunningWrite({ req, headersSent, writableEnded }: ServerResponse): boolean {
-  const isAnswered = req.headers['content-type'] === FRAME_TYPE ? writableEnded : headersSent;
+  const isAnswered = acceptsFrames(req.headers) ? writableEnded : headersSent;
   return !isAnswered && req.complete && mayPublish(req);
 }
 
