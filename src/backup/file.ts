@@ -12,7 +12,7 @@
  * file without its empty last frame is truncated.
  */
 import { promisify } from 'node:util';
-import { constants, crc32, zstdCompress, zstdDecompress } from 'node:zlib';
+import { constants, crc32, zstdCompress, zstdDecompressSync } from 'node:zlib';
 import { Chunks } from '../store/encoding/chunks.ts';
 import { BACKUP_MAGIC } from '../wal/snapshot-file.ts';
 import { BackupError } from './errors.ts';
@@ -26,9 +26,9 @@ const BLOCK_BYTES = 128 * 1024;
 /** Largest frame or block that is read, so that a corrupt length can't cause a large allocation. */
 const FRAME_BYTES_MAX = 4 * 1024 * 1024;
 const ZSTD = { chunkSize: BLOCK_BYTES, params: { [constants.ZSTD_c_compressionLevel]: 1 } };
-/** A chunk that a block fills exactly would take a second call in the thread pool. */
+/** A chunk that a block fills exactly would be followed by a second one. */
 const ZSTD_READ = { chunkSize: BLOCK_BYTES + 64, maxOutputLength: FRAME_BYTES_MAX };
-const [compress, expand] = [promisify(zstdCompress), promisify(zstdDecompress)];
+const compress = promisify(zstdCompress);
 
 /** A stream of chunks of any size. A chunk must not be modified after it has been yielded. */
 export type ByteStream = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
@@ -169,13 +169,16 @@ export class FileCheck {
 
 /** Yields the content of a file, block by block. The content is valid only once the iteration has ended. */
 export async function* decodeFile(check: FileCheck, file: ByteStream): AsyncGenerator<Buffer, void, void> {
-  const unreadable = (error: unknown): never => {
-    throw new BackupError(
-      `${check.name}: a block can't be decompressed (${messageOf(error)}); use another backup`,
-    );
+  const expand = (block: Buffer): Buffer => {
+    try {
+      return zstdDecompressSync(block, ZSTD_READ);
+    } catch (error) {
+      throw new BackupError(
+        `${check.name}: a block can't be decompressed (${messageOf(error)}); use another backup`,
+      );
+    }
   };
-  for await (const piece of file)
-    for (const block of check.push(piece)) yield await expand(block, ZSTD_READ).catch(unreadable);
+  for await (const piece of file) for (const block of check.push(piece)) yield expand(block);
   check.finish();
 }
 

@@ -63,14 +63,16 @@ export class CorruptFile extends FileError {
   }
 }
 
-/** Thrown by a record parser that needs more bytes than have arrived. */
-class NeedMoreBytes extends Error {
+/**
+ * Thrown by a record parser that needs more bytes than have arrived. It is no `Error`, whose stack trace is
+ * slow.
+ */
+class NeedMoreBytes {
   readonly what: string;
   /** Bytes needed, counted from the beginning of the record. */
   readonly needed: number;
 
   constructor(what: string, needed: number) {
-    super(what);
     this.what = what;
     this.needed = needed;
   }
@@ -137,6 +139,7 @@ export class Cursor extends ByteReader {
 
   /** Reports that `count` more bytes are needed for `what` and are not available. */
   needMore(count: number, what: string): never {
+    // oxlint-disable-next-line typescript/only-throw-error -- caught in this file
     throw new NeedMoreBytes(what, this.taken + count);
   }
 
