@@ -3,7 +3,7 @@
  * of them may write, read or close the store, so they are only called between writes. Changes that they make
  * are reported after all earlier changes.
  *
- * The key index and the eviction order are updated immediately.
+ * The key index, the eviction order and the cache of texts are updated immediately.
  */
 import type { EventEmitter } from 'node:events';
 import { toText } from '../store/base/bytes.ts';
@@ -14,6 +14,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { isString, type StringValue, textOf } from '../store/types/value.ts';
 import type { EvictionOrder } from './eviction.ts';
 import { KeyIndex } from './scan.ts';
+import { TextCache } from './text-cache.ts';
 import { TEXT } from '../common/encoding.ts';
 import { type Change, decoded, Watchers } from '../common/watch.ts';
 
@@ -30,6 +31,7 @@ const CREATED: Replaced = { previous: null, reason: null };
 
 export class ChangeNotifier {
   readonly index: KeyIndex;
+  readonly texts: TextCache = new TextCache();
   readonly watchers: Watchers = new Watchers();
   readonly #emitter: EventEmitter<{ change: [Change] }>;
   readonly #machine: StateMachine;
@@ -71,6 +73,7 @@ export class ChangeNotifier {
       },
       changed: (key, entry) => {
         if (this.watchers.needsDetails && entry !== undefined) this.#recordReplaced(key, entry === null);
+        this.texts.changed(key);
         this.onChanged?.(key);
         if (this.listening) this.#changed.push(key);
       },
@@ -176,6 +179,7 @@ export class ChangeNotifier {
   }
 
   #recordClear(): void {
+    this.texts.clear();
     if (!this.listening) return;
     this.#changed = [];
     this.#replaced.clear();

@@ -92,7 +92,7 @@ export class Core implements Runner<'sync'> {
   keysMatching(pattern: string): string[] {
     const prefix = literalPrefixOf(pattern);
     const ofAll = (): string[] => this.execute(callOf(['KEYS', pattern]), false) as string[];
-    if (prefix === '') return ofAll();
+    if (prefix === '' || !this.parts.notifier.index.isReady) return ofAll();
     const keys: string[] = [];
     let bytes = 0;
     for (const { key } of this.visit(prefix, {}, false)) {

@@ -82,6 +82,8 @@ test('a pattern with a prefix finds the keys that KEYS finds', async () => {
   const store = await opened();
   for (const key of ['a', 'a*', 'ab', 'abc', 'aé', 'b', 'éa']) await store.set(key, '');
   await store.list('ax').push('x');
+  // Builds the index.
+  expect([...store.keys({ limit: 1 })]).toEqual(['a']);
   for (const pattern of ['a', 'a*', 'a?', 'a??', 'a\\*', 'a[b-x]*', 'é*', '*a', 'c*', ''])
     expect(store.keys(pattern).sort()).toEqual((store.execute(['KEYS', pattern]) as string[]).sort());
 });

@@ -284,9 +284,16 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   get(key: Bytes): string | undefined {
     if (arguments.length > 1) checkNoMore('get', arguments[1], 'a view has an encoding');
     if (typeof key === 'string' && this.#parts.order === null && !this.#writer.closed) {
+      const { texts } = this.#parts.notifier;
+      const cached = texts.get(key);
+      if (cached !== undefined) {
+        this.#core.hits++;
+        return cached;
+      }
       // A key that equals an ASCII key needs no conversion, so this path scans neither key nor value for it.
       const found = this.#machine.stored(key);
       if (found !== undefined && isKnownAscii(found) && found.expiresAt === 0) {
+        texts.add(found.key, found.value, this.#machine.size);
         this.#core.hits++;
         return found.value;
       }
@@ -360,7 +367,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   /**
    * Returns all keys that match the pattern, as the command KEYS does: `*`, `?`, `[a-z]`, and `\` before a
    * literal character. The pattern matches bytes. A non-ASCII letter is two or more bytes, so it needs as
-   * many `?` and can't be used in brackets. A pattern that starts with a literal prefix is a sorted range.
+   * many `?` and can't be used in brackets. It searches all keys, unless it has a literal prefix and a range
+   * has built the index.
    */
   keys(pattern: string): string[];
   /** Returns keys as buffers. */

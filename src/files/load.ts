@@ -27,7 +27,6 @@ import { flatMapRuns, type Runs } from '../formats/runs.ts';
 import { bySlot } from '../formats/replay/slots.ts';
 import { DryRun } from '../formats/replay/trial.ts';
 import { inUsualForm } from '../formats/replay/usual-forms.ts';
-import { toBuffer } from '../store/base/bytes.ts';
 import { BATCH_COMMANDS_MAX, batchesOfRuns, inBatchesOf } from './batches.ts';
 import { CommandError, StoreError } from './errors.ts';
 import { KeptCommands } from './kept-commands.ts';

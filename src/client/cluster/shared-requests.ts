@@ -115,7 +115,8 @@ export class SharedRequests {
   #flush(): void {
     this.#isScheduled = false;
     const isPaused = realClock.now() < this.pausedUntil;
-    while (!isPaused && this.#requestsInFlight < REQUESTS_IN_FLIGHT_MAX) {
+    const requestsMax = isPaused ? 0 : REQUESTS_IN_FLIGHT_MAX;
+    while (this.#requestsInFlight < requestsMax) {
       const calls = this.#take(Math.min(SHARED_COMMANDS_MAX, COMMANDS_IN_FLIGHT_MAX - this.#callsInFlight));
       if (calls.length === 0) break;
       this.#callsInFlight += calls.length;
