@@ -244,7 +244,7 @@ export function violations(root: string): string[] {
 
 function layerOf(path: string, folder: string): Layer | undefined {
   if (path.startsWith('client/directory')) return CLIENT_DIRECTORY;
-  return path === 'cli/dev/supervisor/node-controls.ts' ? NODE_CONTROLS : LAYERS[folder];
+  return path.startsWith('cli/dev/supervisor/node-') ? NODE_CONTROLS : LAYERS[folder];
 }
 
 /**

@@ -115,6 +115,12 @@ function urlsOf(target: string | readonly string[]): string[] {
     const url = typeof each === 'string' ? each.trim() : '';
     if (url.includes('@'))
       throw invalidOption('connect', 'a URL with a password', 'the options user and password');
+    if (/^rediss?:/.test(url))
+      throw invalidOption(
+        'connect',
+        shown(each),
+        'the HTTP address of that node, such as httpUrl of a test server',
+      );
     if (!/^https?:\/\/[^?#]+$/.test(url) || !URL.canParse(url))
       throw invalidOption('connect', shown(each), expected);
     return url;

@@ -1,5 +1,6 @@
 /** Calls of functions in another process, over the IPC channel of a child process. */
 import type { ChildProcess } from 'node:child_process';
+import { nextTurn } from '../time/real-clock.ts';
 
 /** The functions that a process offers. Their arguments and results are sent as JSON. */
 type Functions<T> = Record<keyof T, (...args: never[]) => unknown>;
@@ -17,6 +18,15 @@ export function answerCalls<T extends Functions<T>>(functions: T): void {
     }
   };
   process.on('message', (call: Call) => void answer(call));
+}
+
+/**
+ * A message can overtake what its sender has written to sockets before. Resolves when this process has read
+ * such input, and has sent the output that it caused.
+ */
+export async function afterPendingInput(): Promise<void> {
+  await nextTurn();
+  await nextTurn();
 }
 
 /** Drops the message if the parent has exited. */

@@ -1,5 +1,6 @@
 /** `kvorum/testing`: real nodes for the tests of an application. */
 import { inspect } from 'node:util';
+import { afterPendingInput } from '../common/ipc.ts';
 import { tooOld } from '../common/runtime.ts';
 import type { Layout, NodeAction, Ports } from './protocol.ts';
 import { SupervisorProcess } from './supervisor-process.ts';
@@ -65,14 +66,20 @@ function serviceOf(supervisor: SupervisorProcess, { front }: Layout): TestServic
   let advancedMs = 0;
   return {
     ...addressesOf(front),
-    reset: () => supervisor.caller.call('reset'),
+    async reset() {
+      advancedMs = 0;
+      await supervisor.caller.call('reset');
+      await afterPendingInput();
+    },
     async advanceTime(ms) {
       const leftMs = ADVANCE_MS_MAX - advancedMs;
       if (!Number.isInteger(ms) || ms < 0 || ms > leftMs)
         throw invalid('advanceTime()', ms, `a whole number of milliseconds from 0 to ${leftMs}`);
       advancedMs += ms;
       await supervisor.caller.call('advanceTime', ms);
+      await afterPendingInput();
     },
+    loseNextReply: () => supervisor.caller.call('loseNextReply'),
     close,
     [Symbol.asyncDispose]: close,
   };

@@ -19,6 +19,11 @@ export interface LogLine {
   readonly line: string;
 }
 
+/** The ids of the leases that a reset or the advanced time has ended. */
+export interface EndedLeases {
+  readonly endedLeases: readonly number[];
+}
+
 export type NodeAction = 'kill' | 'stop' | 'start' | 'freeze' | 'resume';
 
 /** The functions of the supervisor. Nodes are named by their ids. */
@@ -29,6 +34,7 @@ export interface Supervisor {
   restore(): Promise<void>;
   reset(): Promise<void>;
   advanceTime(ms: number): Promise<void>;
+  loseNextReply(): Promise<void>;
   act(id: string, action: NodeAction): Promise<void>;
   leader(): Promise<string>;
   transfer(to: string | null): Promise<string>;

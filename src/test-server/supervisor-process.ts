@@ -2,9 +2,10 @@
 import { spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
+import { announceEndedLeases } from '../common/ended-leases.ts';
 import { Caller } from '../common/ipc.ts';
 import { programFile } from '../server/package-files.ts';
-import type { Layout, LogLine, Supervisor } from './protocol.ts';
+import type { EndedLeases, Layout, LogLine, Supervisor } from './protocol.ts';
 
 /** Variables that are meant for the test runner, or for a node that a service manager has started. */
 const IGNORED_VARIABLES =
@@ -16,6 +17,7 @@ export class SupervisorProcess {
   readonly caller: Caller<Supervisor>;
   readonly logs: Map<string, string> = new Map();
   #directory: string | undefined;
+  #httpPorts: readonly number[] = [];
   #closed: Promise<void> | undefined;
 
   constructor() {
@@ -31,7 +33,8 @@ export class SupervisorProcess {
     let errors = '';
     (child.stderr as Socket | null)?.on('data', (data) => (errors += String(data))).unref();
     child.channel?.unref();
-    child.on('message', ({ node, line }: Partial<LogLine>) => {
+    child.on('message', ({ node, line, endedLeases }: Partial<LogLine & EndedLeases>) => {
+      if (endedLeases !== undefined) announceEndedLeases({ ports: this.#httpPorts, ids: endedLeases });
       if (node === undefined) return;
       const log = `${this.logs.get(node) ?? ''}${line}\n`;
       this.logs.set(node, log.length > LOG_LENGTH_MAX ? log.slice(-LOG_LENGTH_MAX / 2) : log);
@@ -52,6 +55,7 @@ export class SupervisorProcess {
     try {
       const layout = await this.caller.call('prepare', size, args);
       this.#directory = layout.directory;
+      this.#httpPorts = [layout.front, ...layout.nodes].map(({ httpPort }) => httpPort);
       await this.caller.call('restore');
       return layout;
     } catch (error) {

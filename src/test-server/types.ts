@@ -40,8 +40,9 @@ export interface TestNode extends Addresses {
 /** What a server and a cluster have in common. */
 export interface TestService extends Addresses, AsyncDisposable {
   /**
-   * Undoes all faults, and removes all keys, scripts, functions and leases. Keeps connections, the advanced
-   * time, users, the settings of `CONFIG SET`, and the stored replies for idempotency keys.
+   * Undoes all faults and the advanced time, and removes all keys, functions, leases and idempotency keys.
+   * Keeps what clients set up only once: connections, sessions, scripts, users and the settings of `CONFIG
+   * SET`.
    */
   reset(): Promise<void>;
   /**
@@ -49,6 +50,11 @@ export interface TestService extends Addresses, AsyncDisposable {
    * removed. Timeouts of blocking commands are not affected.
    */
   advanceTime(ms: number): Promise<void>;
+  /**
+   * Applies the next successful write of any client, and then closes its connection instead of replying.
+   * Renewals of leases do not count.
+   */
+  loseNextReply(): Promise<void>;
   /** Kills all nodes, and deletes their data. This also happens when the test's process ends. */
   close(): Promise<void>;
 }

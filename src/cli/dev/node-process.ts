@@ -59,6 +59,6 @@ export class NodeProcess {
   /** Stops the process, even if it is suspended. */
   stop(): void {
     this.child?.kill('SIGTERM');
-    this.child?.kill('SIGCONT');
+    if (process.platform !== 'win32') this.child?.kill('SIGCONT');
   }
 }

@@ -2,6 +2,7 @@
  * Leases and locks over HTTP. None of these requests needs an idempotency key: see `coordination/claim.ts`.
  */
 import { count, items } from '../../common/collection-values.ts';
+import { onEndedLeases } from '../../common/ended-leases.ts';
 import { toBuffer } from '../../common/text.ts';
 import type { Value } from '../../common/value.ts';
 import type { Command } from '../backend.ts';
@@ -19,6 +20,10 @@ export class HttpLeaseService implements LeaseService {
 
   constructor(requests: Requests) {
     this.#requests = requests;
+  }
+
+  onEnded(listener: (ids: readonly number[]) => void): () => void {
+    return onEndedLeases(this.#requests.nodes.ports, listener);
   }
 
   async grant(ttl: number, signal: AbortSignal): Promise<number> {

@@ -25,6 +25,7 @@ const PROBE_AFTER_FAILURE_MS = 1000;
 const PROBE: HttpRequest = { method: 'GET', path: '/health', isBackground: true };
 
 export class Nodes {
+  readonly ports: readonly number[];
   readonly #all: readonly Endpoint[];
   /** When the first request failed since the last success; null if none has. */
   failingSince: number | null = null;
@@ -44,6 +45,7 @@ export class Nodes {
   /** `first`: the index of the node to start with. */
   constructor(options: ClusterOptions, first = 0) {
     this.#current = first;
+    this.ports = options.urls.map((url) => Number(new URL(url).port));
     this.#all = options.urls.map((url) => new Endpoint(url, options));
   }
 

@@ -26,6 +26,7 @@ export class Renewals {
   #repeatAt = -Infinity;
   #wakeAt = Infinity;
   #cancelTimer: (() => void) | undefined;
+  #unlisten: (() => void) | undefined;
 
   constructor(service: LeaseService, clock: Clock, ttl: number) {
     this.#service = service;
@@ -35,6 +36,7 @@ export class Renewals {
 
   /** Renews the lease until it ends. */
   add(lease: LeaseState): void {
+    if (this.leases.size === 0) this.#unlisten = this.#service.onEnded?.((ids) => this.#end(new Set(ids)));
     this.leases.add(lease);
     this.#wakeBy(lease.renewedAt + DUE_SHARE * this.#ttl);
     lease.subscribe(() => {
@@ -42,7 +44,12 @@ export class Renewals {
     });
   }
 
+  #end(ids: ReadonlySet<number>): void {
+    for (const lease of this.leases) if (ids.has(lease.id)) lease.end('has ended');
+  }
+
   #stop(): void {
+    this.#unlisten?.();
     this.#cancelTimer?.();
     this.#wakeAt = Infinity;
     for (const controller of this.#inFlight) controller.abort();

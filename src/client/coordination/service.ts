@@ -53,6 +53,10 @@ export interface LeaseService {
   unlock(guard: Guard, lease: number, signal: AbortSignal): Promise<boolean>;
   /** Resolves to whether the lock is held with this token. */
   holds(guard: Guard, signal: AbortSignal): Promise<boolean>;
+  /**
+   * Reports some leases that have ended before a renewal does. Returns a function that removes the listener.
+   */
+  onEnded?(listener: (ids: readonly number[]) => void): () => void;
 }
 
 export interface Clock {

@@ -170,6 +170,12 @@ export class ExactlyOnceTable implements StateKind {
     this.#horizon = Math.max(this.#horizon, time);
   }
 
+  /** Only for test servers, because a retry would run its write again. */
+  forgetKeys(): void {
+    while (this.#keys.size > 0) this.#keys.evict();
+    this.#horizon = 0;
+  }
+
   /** Returns the `since` for a write that starts at `now`. */
   sinceAt(now: number): number {
     return Math.max(now, this.#horizon + 1);

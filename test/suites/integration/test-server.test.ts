@@ -2,7 +2,9 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
-import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { createClient } from 'redis';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { connect } from '../../../src/client/index.ts';
 import type { Addresses, TestCluster, TestServer, TestService } from '../../../src/test-server/index.ts';
 import { disconnectAfterTest, folder, RECONNECTING } from '../../support/resources.ts';
 import { directoryOf, startCluster, startServer } from '../../support/test-server.ts';
@@ -44,7 +46,7 @@ function testService(service: () => TestService): void {
     );
   });
 
-  test('reset removes keys, scripts, functions and leases, and keeps connections', async () => {
+  test('reset removes keys, functions and leases, and keeps connections and scripts', async () => {
     const redis = clientOf(service());
     await redis.select(3);
     await redis.set('key', '1');
@@ -57,10 +59,79 @@ function testService(service: () => TestService): void {
     expect(await redis.client('ID')).toBe(id);
     expect([await redis.dbsize(), await redis.script('EXISTS', sha), await redis.function('LIST')]).toEqual([
       0,
-      [0],
+      [1],
       [],
     ]);
     expect(await redis.call('KVORUM.LEASE', 'MRENEW', lease)).toEqual([0]);
+  });
+
+  test('reset sets the time back, and forgets idempotency keys', async () => {
+    const redis = clientOf(service());
+    await using kv = await connect(service().httpUrl);
+    const headers = { 'content-type': 'application/json', 'idempotency-key': 'order-1' };
+    const post = () =>
+      fetch(`${service().httpUrl}/v1/command`, { method: 'POST', headers, body: '["INCR","n"]' });
+    await service().advanceTime(HOUR_MS);
+    await Promise.all([
+      post(),
+      kv.set('k', '1'),
+      redis.eval("return redis.call('SET', 't', redis.call('TIME')[1])", 0),
+    ]);
+    await service().reset();
+    await post();
+    await redis.set('code', '1', 'PXAT', Date.now() + HOUR_MS / 2);
+    await kv.set('k', '2');
+    expect(await redis.mget('n', 'code', 'k')).toEqual(['1', '1', '2']);
+    const inScript = (await redis.eval("redis.call('DEL', 't') return redis.call('TIME')", 0)) as string[];
+    for (const [seconds] of [await redis.time(), inScript])
+      expect(1000 * Number(seconds)).toBeLessThan(Date.now() + HOUR_MS / 2);
+    await redis.set('short', '1', 'PX', 20);
+    await expect.poll(() => redis.dbsize()).toBe(3);
+  });
+
+  test('caches, mirrors and signals have seen a reset or the advanced time when it resolves', async () => {
+    const cached = createClient({ url: service().url, RESP: 3, clientSideCache: {} });
+    await cached.connect();
+    onTestFinished(() => cached.destroy());
+    await using kv = await connect(service().httpUrl);
+    await using mirror = await kv.mirror('cart');
+    for (let round = 0; round < 40; round++) {
+      const [{ signal }, lease] = [
+        await kv.lock('lock', { ttl: HOUR_MS }),
+        await kv.lease({ ttl: 3 * HOUR_MS }),
+      ];
+      await kv.set('cart', 'full', { ttl: HOUR_MS });
+      await expect
+        .poll(async () => [await cached.get('cart'), mirror.size], { interval: 1 })
+        .toEqual(['full', 1]);
+      const isReset = round % 2 === 1;
+      await (isReset ? service().reset() : service().advanceTime(2 * HOUR_MS));
+      const seen = [mirror.size, signal.aborted, lease.signal.aborted, await cached.get('cart')];
+      expect(seen).toEqual([0, true, isReset, null]);
+    }
+  });
+
+  test('loseNextReply applies one successful write, and closes its connection', async () => {
+    const redis = clientOf(service());
+    await redis.set('text', 'a');
+    await service().loseNextReply();
+    await expect(redis.incr('text')).rejects.toThrow('not an integer');
+    expect([await redis.get('n'), await redis.incr('n'), await redis.incr('n')]).toEqual([null, 2, 3]);
+
+    await service().loseNextReply();
+    await expect(fetch(`${service().httpUrl}/v1/kv/put`, { method: 'PUT', body: 'x' })).rejects.toThrow(
+      'fetch failed',
+    );
+    expect(await redis.get('put')).toBe('x');
+
+    await using kv = await connect(service().httpUrl);
+    await service().loseNextReply();
+    expect(await kv.counter('n').add()).toBe(4);
+    expect(await redis.incr('n')).toBe(5);
+
+    await service().loseNextReply();
+    await service().reset();
+    expect(await redis.incr('n')).toBe(1);
   });
 }
 
@@ -84,6 +155,25 @@ describe('a server', () => {
     const names = ['maxmemory', 'maxmemory-policy', 'databases'];
     const values = await Promise.all(names.map(async (name) => (await redis.config('GET', name))[1]));
     expect(values).toEqual(['10485760', 'allkeys-lru', '4']);
+  });
+
+  test('takes its memory and mode from a file', async () => {
+    const file = join(folder(), 'node.conf');
+    writeFileSync(file, 'memory 1gb\ncluster-enabled yes\n');
+    await using other = await startServer({ args: [file] });
+    const redis = clientOf(other);
+    expect(await redis.info('cluster')).toContain('cluster_enabled:1');
+    expect(Number(/^maxmemory:(\d+)/m.exec(await redis.info('memory'))?.[1])).toBeGreaterThan(256 * 2 ** 20);
+  });
+
+  test('replays a reset of the time after a crash', async () => {
+    const redis = clientOf(server);
+    await server.advanceTime(HOUR_MS);
+    await server.reset();
+    await redis.set('code', '1', 'PX', HOUR_MS / 2);
+    await server.kill();
+    await server.start();
+    expect(await redis.get('code')).toBe('1');
   });
 
   test.each([
@@ -161,6 +251,16 @@ describe('a cluster', () => {
       expect(leader).not.toBe(former);
       expect(await healthOf(cluster)).toMatchObject({ id: leader.id, role: 'leader' });
     }
+  });
+
+  test('only one reply is lost, also at a follower and through a failover', async () => {
+    const redis = clientOf(cluster);
+    await redis.ping();
+    await cluster.loseNextReply();
+    await cluster.transfer();
+    expect(await redis.incr('n')).toBe(2);
+    await cluster.transfer();
+    expect(await redis.incr('n')).toBe(3);
   });
 
   test('transfer returns the new leader', async () => {

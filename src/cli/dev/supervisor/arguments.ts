@@ -4,6 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { SETTINGS } from '../../../server/config/config.ts';
+import { type FileValue, readConfigFile } from '../../../server/config/file.ts';
 import { readFlag } from '../../../server/config/values.ts';
 import { OWN_FLAGS, PROXY_FLAGS } from '../node-process.ts';
 
@@ -21,9 +22,10 @@ export interface NodeSettings {
 
 export function settingsOf(args: readonly string[]): NodeSettings {
   const flags = ['--log-format=text', '--development'];
-  if (!args.some((arg) => PROXY_FLAGS.test(arg))) flags.push('--cluster-enabled=no');
+  /** The settings of the test's own files, which the defaults must not override. */
+  const inFiles = new Map<string, FileValue>();
   const lines: string[] = [];
-  let memory = DEFAULT_MEMORY;
+  let memory: string | undefined;
   for (const [option = '', ...values] of optionsIn(args)) {
     if (OWN_FLAGS.test(option) || UNSUPPORTED_FLAGS.test(option))
       throw new Error(
@@ -41,10 +43,15 @@ export function settingsOf(args: readonly string[]): NodeSettings {
         `option args: ${option} takes ${count === 0 ? 'no' : 'one'} value, but has ${values.length}`,
       );
     const [value = ''] = values;
-    if (name === 'config') lines.unshift(`include ${JSON.stringify(resolve(value))}`);
-    else if (name === 'memory') memory = value;
+    if (name === 'config') {
+      lines.unshift(`include ${JSON.stringify(resolve(value))}`);
+      for (const entry of readConfigFile(resolve(value)).values) inFiles.set(...entry);
+    } else if (name === 'memory') memory = value;
     else flags.push(option, ...values);
   }
+  const given = [...args, ...Array.from(inFiles.keys(), (name) => `--${name}`)];
+  if (!given.some((arg) => PROXY_FLAGS.test(arg))) flags.push('--cluster-enabled=no');
+  memory ??= inFiles.get('memory')?.text ?? DEFAULT_MEMORY;
   const bytes = readFlag('--memory', memory, SETTINGS.memory.read) ?? 0;
   return { flags: [...flags, `--memory=${memory}`], file: lines.join('\n'), memory: bytes };
 }

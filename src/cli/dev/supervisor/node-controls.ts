@@ -1,30 +1,30 @@
 /**
  * Runs inside a node of `kvorum/testing`, and lets the supervisor control it whatever its users and passwords
- * are. It wraps four methods of the server, so that the server itself has no code for tests.
+ * are. It wraps methods of the server, so that requests pass no code for tests in other nodes.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { answerCalls } from '../../../common/ipc.ts';
+import { afterPendingInput, answerCalls } from '../../../common/ipc.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { ClientPort } from '../../../server/clients/client-port.ts';
 import { Driver } from '../../../server/engine/driver.ts';
-import { MemberHealth } from '../../../server/health/member-health.ts';
+import { upToDate } from '../../../server/engine/read-round.ts';
 import { obstacleOf } from '../../../server/http/status-routes.ts';
 import { routeInternal, Router } from '../../../server/routing/router.ts';
 import type { Call } from '../../../store/command.ts';
-import { tickCommand } from '../../../store/commands/leases.ts';
 import { callOf } from '../../../store/table.ts';
+import { setLosesNextReply } from './node-lost-reply.ts';
+import { leaseTickOf, restartTick, setTimeOffset } from './node-time.ts';
 
 const POLL_MS = 2;
-const FLUSHES = [['FLUSHALL'], ['SCRIPT', 'FLUSH'], ['FUNCTION', 'FLUSH']];
+/** Scripts stay, because clients load them only once. */
+const FLUSHES = [['FLUSHALL'], ['FUNCTION', 'FLUSH']];
 
 const running: { driver?: Driver; router?: Router; port?: ClientPort } = {};
-let offsetMs = 0;
 
 // oxlint-disable typescript/unbound-method -- each is called with its object
 const { start } = Driver.prototype;
 const { attach } = Router.prototype;
 const { listen } = ClientPort.prototype;
-const { time } = MemberHealth.prototype;
 // oxlint-enable typescript/unbound-method
 Driver.prototype.start = function () {
   running.driver = this;
@@ -37,10 +37,6 @@ Router.prototype.attach = function (shards) {
 ClientPort.prototype.listen = function () {
   running.port = this;
   return listen.call(this);
-};
-// Only the cluster time moves. A jump of the nodes' own clocks would look like skew, and move leadership.
-MemberHealth.prototype.time = function () {
-  return time.call(this) + offsetMs;
 };
 
 function parts(): Required<typeof running> {
@@ -58,6 +54,7 @@ async function run(call: Call): Promise<void> {
 /** Each function rejects with the reason if the node can't do that now. */
 export interface NodeControls {
   setTimeOffset(ms: number): void;
+  setLosesNextReply(loses: boolean): void;
   /** Proves that the node's ports are open. */
   listen(): void;
   /** Proves that the node is ready, and reaches a leader that has a majority. */
@@ -65,17 +62,21 @@ export interface NodeControls {
   /** Proves that the node is that leader. */
   lead(): Promise<void>;
   transfer(to: string | null): Promise<void>;
-  /** Removes keys, scripts, functions and leases. */
+  leaseIds(): number[];
+  /** Removes keys, functions, leases and idempotency keys. Sets the time back, if its offset is 0. */
   clear(): Promise<void>;
   /** Ends `CLIENT PAUSE`. */
   unpause(): void;
   advanceLeases(ms: number): Promise<void>;
   /** Waits until the keys and leases that have expired are removed. */
   awaitExpiry(): Promise<void>;
+  /** Waits until the node has applied all writes so far, and has sent their events to its clients. */
+  notifyClients(): Promise<void>;
 }
 
 const controls: NodeControls = {
-  setTimeOffset: (ms) => void (offsetMs = ms),
+  setTimeOffset,
+  setLosesNextReply,
   listen: () => void parts(),
   async serve() {
     const obstacle = obstacleOf({ name: 'running', driver: parts().driver });
@@ -91,13 +92,16 @@ const controls: NodeControls = {
     if (!(await parts().driver.transfer(to as NodeId | null)))
       throw new Error('no other node has taken over');
   },
+  leaseIds: () =>
+    parts()
+      .driver.store.leases.list(0, Infinity)
+      .map(({ id }) => id),
   async clear() {
-    const leases = parts().driver.store.leases.list(0, Infinity);
-    const kills = leases.map(({ id }) => ['KVORUM.LEASE', 'KILL', String(id)]);
-    await Promise.all([...FLUSHES, ...kills].map((args) => run(callOf(args))));
+    const kills = controls.leaseIds().map((id) => ['KVORUM.LEASE', 'KILL', String(id)]);
+    await Promise.all([...[...FLUSHES, ...kills].map((args) => callOf(args)), restartTick()].map(run));
   },
   unpause: () => parts().port.unpause(),
-  advanceLeases: (ms) => run({ command: tickCommand, args: [tickCommand.name, String(ms * 1000)] }),
+  advanceLeases: (ms) => run(leaseTickOf(ms)),
   async awaitExpiry() {
     const { driver } = parts();
     const { store } = driver;
@@ -105,6 +109,10 @@ const controls: NodeControls = {
     while (driver.leading && (store.hasDue(now) || store.leases.firstOverdue !== undefined))
       await sleep(POLL_MS);
     await controls.serve();
+  },
+  async notifyClients() {
+    await upToDate(parts().driver);
+    await afterPendingInput();
   },
 };
 

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Layout, NodeAction, Ports, Supervisor } from '../../../test-server/protocol.ts';
+import { afterPendingInput, sendToParent } from '../../../common/ipc.ts';
+import type { EndedLeases, Layout, NodeAction, Ports, Supervisor } from '../../../test-server/protocol.ts';
 import { Forwarder } from './forwarder.ts';
 import { layOut, reservePorts } from './layout.ts';
 import type { TestNode } from './test-node.ts';
@@ -27,11 +28,13 @@ export class TestCluster implements Supervisor {
   #timeOffsetMs = 0;
   /** Time that was advanced, but that no leader has counted against leases yet. */
   #owedLeaseMs = 0;
+  #losesNextReply = false;
   #isClosed = false;
 
   async prepare(size: number | null, args: readonly string[]): Promise<Layout> {
     const directory = (this.#directory = mkdtempSync(join(tmpdir(), 'kvorum-testing-')));
     this.#nodes = await layOut(directory, size ?? 1, args);
+    for (const node of this.#nodes) node.onReplyLost = () => void this.#setLosesNextReply(false);
     const front = size === null ? this.#node('n1').ports : await this.#openFront();
     return {
       directory,
@@ -67,20 +70,23 @@ export class TestCluster implements Supervisor {
   }
 
   async reset(): Promise<void> {
+    this.#timeOffsetMs = this.#owedLeaseMs = 0;
+    this.#losesNextReply = false;
     await this.restore();
+    await this.#configureAll();
     await Promise.all(this.#nodes.map((node) => node.controls.call('unpause')));
-    await this.#atLeader((leader) => leader.controls.call('clear'));
+    await this.#change((leader) => leader.controls.call('clear'));
   }
 
   async advanceTime(ms: number): Promise<void> {
     this.#timeOffsetMs += ms;
     this.#owedLeaseMs += ms;
-    for (const node of this.#nodes) {
-      const sent = this.#sendTime(node);
-      // A frozen node gets the offset when it resumes.
-      if (!node.isFrozen) await sent;
-    }
+    await this.#configureAll();
     await this.#expire();
+  }
+
+  loseNextReply(): Promise<void> {
+    return this.#setLosesNextReply(true);
   }
 
   async act(id: string, action: NodeAction): Promise<void> {
@@ -141,13 +147,32 @@ export class TestCluster implements Supervisor {
     while (node.isExiting) await node.exited;
     if (this.#isClosed) throw new Error('the nodes are closed');
     const launched = node.launch();
-    void this.#sendTime(node);
+    void this.#configure(node);
     await launched;
   }
 
-  async #sendTime(node: TestNode): Promise<void> {
-    // A node that exits meanwhile gets the offset at its next start.
-    if (node.isRunning) await node.controls.call('setTimeOffset', this.#timeOffsetMs).catch(() => {});
+  async #setLosesNextReply(loses: boolean): Promise<void> {
+    this.#losesNextReply = loses;
+    await this.#tellAll(({ controls }) => controls.call('setLosesNextReply', loses));
+  }
+
+  #configureAll(): Promise<void> {
+    return this.#tellAll((node) => this.#configure(node));
+  }
+
+  async #configure({ controls }: TestNode): Promise<void> {
+    await Promise.allSettled([
+      controls.call('setTimeOffset', this.#timeOffsetMs),
+      controls.call('setLosesNextReply', this.#losesNextReply),
+    ]);
+  }
+
+  /** A frozen node gets the call when it resumes. One that exits is configured at its next start. */
+  async #tellAll(call: (node: TestNode) => Promise<void>): Promise<void> {
+    for (const node of this.#nodes.filter(({ isRunning }) => isRunning)) {
+      const sent = call(node).catch(() => {});
+      if (!node.isFrozen) await sent;
+    }
   }
 
   #closeCutConnections(): void {
@@ -174,7 +199,7 @@ export class TestCluster implements Supervisor {
   /** Removes what the advanced time has expired. Without a majority, that is left to `#settle`. */
   async #expire(): Promise<void> {
     if (!this.#hasMajority) return;
-    await this.#atLeader(async ({ controls }) => {
+    await this.#change(async ({ controls }) => {
       const ms = this.#owedLeaseMs;
       this.#owedLeaseMs = 0;
       await controls.call('advanceLeases', ms).catch((error: unknown) => {
@@ -184,6 +209,20 @@ export class TestCluster implements Supervisor {
       });
       await controls.call('awaitExpiry');
     });
+  }
+
+  /** Changes the data at the leader, and waits until the news is on its way to all clients. */
+  async #change(action: (leader: TestNode) => Promise<void>): Promise<void> {
+    const ended = new Set<number>();
+    await this.#atLeader(async (leader) => {
+      for (const id of await leader.controls.call('leaseIds')) ended.add(id);
+      await action(leader);
+      for (const id of await leader.controls.call('leaseIds')) ended.delete(id);
+    });
+    sendToParent({ endedLeases: [...ended] } satisfies EndedLeases);
+    const available = this.#nodes.filter((node) => node.isAvailable);
+    await Promise.allSettled(available.map(({ controls }) => controls.call('notifyClients')));
+    await afterPendingInput();
   }
 
   #findLeader(limitMs: number): Promise<TestNode> {

@@ -7,6 +7,7 @@ import type { LogLine, Ports } from '../../../test-server/protocol.ts';
 import { nodeFlagsFor } from '../../own-process.ts';
 import { NodeProcess } from '../node-process.ts';
 import type { Forwarder } from './forwarder.ts';
+import type { ReplyLost } from './node-lost-reply.ts';
 import type { NodeControls } from './node-controls.ts';
 
 const PRELOAD = pathToFileURL(programFile('cli/dev/supervisor/preload')).href;
@@ -31,6 +32,7 @@ export class TestNode {
   failure: string | null = null;
   isFrozen = false;
   isIsolated = false;
+  onReplyLost: () => void = () => {};
 
   constructor(id: string, ports: Ports, flags: readonly string[], memory: number) {
     this.id = id;
@@ -74,6 +76,7 @@ export class TestNode {
     const { child } = this.#process;
     this.failure = null;
     this.#caller = child && new Caller(child);
+    child?.on('message', ({ isReplyLost }: Partial<ReplyLost>) => isReplyLost && this.onReplyLost());
     const end = await running.catch(String);
     const failure = `${this.id} has exited (${end}): ${(errors.length > 0 ? errors : last).join('\n')}`;
     this.forwarder?.refuse();
@@ -97,6 +100,8 @@ export class TestNode {
 
   setFrozen(isFrozen: boolean): void {
     if (!this.isRunning) throw new Error(`${this.id} is not running; call start() first`);
+    if (process.platform === 'win32')
+      throw new Error('Windows cannot freeze a process; use kill() or isolate()');
     this.#process.child?.kill(isFrozen ? 'SIGSTOP' : 'SIGCONT');
     this.isFrozen = isFrozen;
     if (isFrozen) this.#caller?.rejectPending(`${this.id} is frozen`);
