@@ -13,13 +13,15 @@ import { realClock } from '../time/real-clock.ts';
 const unchanged = (stored: string): string => stored;
 
 /** Returns the changes from now on, with byte strings. */
-export function changesOf(core: Core, target: Target, options: WatchOptions): AsyncIterableIterator<Change> {
+export function changesOf(core: Core, target: Target, options: WatchOptions): Changes {
   const { notifier } = core.parts;
   core.writer.check();
   notifier.listening = true;
   const decoders = { name: unchanged, codec: { ...TEXT, decode: unchanged } };
-  return notifier.watchers.add(target, options, decoders) as AsyncIterableIterator<Change>;
+  return notifier.watchers.add(target, options, decoders) as Changes;
 }
+
+export type Changes = AsyncIterableIterator<Change> & { readonly unread: number };
 
 export class DirectoryLeases implements LeaseService {
   readonly #core: Core;

@@ -28,7 +28,7 @@ import type {
   WatchEvent,
   WatchRequest,
 } from './backend.ts';
-import { changesOf, DirectoryLeases } from './directory-leases.ts';
+import { type Changes, changesOf, DirectoryLeases } from './directory-leases.ts';
 
 const PAGE_KEYS_MAX = 1000;
 
@@ -172,16 +172,11 @@ class DirectoryBackend implements Backend {
     const { signal, buffer, details } = request;
     if (this.#indexing !== null) await this.#indexing;
     if (request.state && 'prefix' in target && !core.index.isReady) await core.index.ready();
-    const state = request.state ? this.#stateOf(target) : [];
+    const state = request.state ? this.#stateOf(target) : null;
     const changes = changesOf(core, target, { signal, buffer, ...(details && { previous: true }) });
     return (async function* () {
       try {
-        await core.writer.durable;
-        let sent = 0;
-        for (const event of state.splice(0)) {
-          if (++sent % PAGE_KEYS_MAX === 0) await nextTurn();
-          if (!signal.aborted) yield event;
-        }
+        if (state !== null) yield* stateEvents(core, state, changes, signal);
         for await (const change of changes) {
           await core.writer.durable;
           yield change;
@@ -192,20 +187,39 @@ class DirectoryBackend implements Backend {
     })();
   }
 
-  #stateOf(target: Target): WatchEvent[] {
+  #stateOf(target: Target): Iterable<StateEntry | undefined> {
     const core = this.#core;
-    const found =
-      'key' in target ? [core.find(target.key)] : core.visit(target.prefix, { sorted: true }, false);
-    const events: WatchEvent[] = [{ type: 'reset' }];
-    for (const entry of found)
-      if (entry !== undefined) events.push({ type: 'set', key: entry.key, value: stringIn(entry) });
-    events.push({ type: 'ready' });
-    return events;
+    return 'key' in target ? [core.find(target.key)] : core.visit(target.prefix, { sorted: true }, false);
   }
 
   close(): Promise<void> {
     return this.#store.close();
   }
+}
+
+type StateEntry = Pick<Visited, 'key' | 'value'>;
+
+/** Reads the entries in turns. The changes made meanwhile follow them, which makes the state consistent. */
+async function* stateEvents(
+  core: Core,
+  entries: Iterable<StateEntry | undefined>,
+  changes: Changes,
+  signal: AbortSignal,
+): AsyncGenerator<WatchEvent> {
+  yield { type: 'reset' };
+  let count = 0;
+  for (const entry of entries) {
+    if (entry !== undefined) yield { type: 'set', key: entry.key, value: stringIn(entry) };
+    if (++count % PAGE_KEYS_MAX === 0) await nextTurn();
+    if (signal.aborted) return;
+  }
+  for (let left = changes.unread; left > 0; left--) {
+    const next = await changes.next();
+    if (next.done === true) return;
+    yield next.value;
+  }
+  await core.writer.durable;
+  if (!signal.aborted) yield { type: 'ready' };
 }
 
 function stringIn({ value }: Pick<Visited, 'value'>): string | null {

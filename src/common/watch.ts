@@ -190,6 +190,11 @@ class Watcher implements AsyncIterableIterator<Decoded> {
     return this;
   }
 
+  /** The number of changes that have not been read. */
+  get unread(): number {
+    return this.#buffered.length;
+  }
+
   notify(change: Change): void {
     if (this.#end !== undefined) return;
     const waiter = this.#waiting.shift();

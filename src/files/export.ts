@@ -16,6 +16,7 @@ import {
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { toText } from '../store/base/bytes.ts';
 import { stringBytes } from '../store/base/meter.ts';
+import { orderByBytes } from '../store/base/sort-by-bytes.ts';
 import { V8_LIMITS } from '../store/base/v8-limits.ts';
 import { VERSION, VERSION_FIELD_EXPIRY } from '../store/rdb/kinds.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
@@ -34,7 +35,8 @@ import { nextTurn } from '../time/real-clock.ts';
 type KeyEntry = Exclude<Entry, { kind: 'library' }>;
 
 /** Heap of an entry while it is sorted, without its key and value. */
-const SORTED_ENTRY_BYTES = 104;
+const SORTED_ENTRY_BYTES = 116;
+const SORTED_PER_TURN = 4096;
 const CHUNK_BYTES: number = 1024 * 1024;
 /** Entries to encode per turn of the event loop, which takes a few milliseconds. */
 const ENTRIES_PER_TURN = 500;
@@ -199,15 +201,17 @@ function entryOf({ database, key, image }: FrozenKey, now: number): KeyEntry | n
  * Sorts only when the first entry is requested, so that an error in sorting is handled like a write error,
  * which removes the file.
  */
-function* inOrder(
+async function* inOrder(
   libraries: readonly string[],
   frozen: Iterable<FrozenKey>,
   now: number,
   bytesMax: number,
-): Generator<Entry, void, void> {
+): AsyncGenerator<Iterable<Entry>, void, void> {
   const entries: KeyEntry[] = [];
-  let bytes = 0;
+  const keys: string[] = [];
+  let [bytes, met] = [0, 0];
   for (const each of frozen) {
+    if (++met % SORTED_PER_TURN === 0) await nextTurn();
     const entry = entryOf(each, now);
     if (entry === null) continue;
     bytes += SORTED_ENTRY_BYTES;
@@ -220,9 +224,14 @@ function* inOrder(
         `only ${entries.length} of the entries can be sorted in memory; export without the option sorted`,
       );
     entries.push(entry);
+    keys.push(entry.key);
   }
-  yield* entriesOf(libraries, [], now);
-  yield* entries.sort((one, other) => (one.key < other.key ? -1 : 1));
+  yield entriesOf(libraries, [], now);
+  const sorting = orderByBytes(keys, SORTED_PER_TURN);
+  let step = sorting.next();
+  for (; step.done !== true; step = sorting.next()) await nextTurn();
+  for (let at = 0; at < keys.length; at += SORTED_PER_TURN)
+    yield Array.from(step.value.subarray(at, at + SORTED_PER_TURN), (place) => entries[place] as KeyEntry);
 }
 
 /**

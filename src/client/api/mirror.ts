@@ -58,15 +58,18 @@ export class Mirror<V = string> extends Map<string, V> implements AsyncDisposabl
   async #follow(events: AsyncIterable<WatchEvent>, decoders: Decoders<V, string>): Promise<void> {
     /** Collects the keys after a reset, so that the mirror never shows a part of them. */
     let next: Map<string, V> | null = null;
+    let isShown = false;
     try {
       for await (const event of events) {
         if (this.signal.aborted) break;
-        if (event.type === 'reset') next = new Map();
-        else if (event.type !== 'ready') apply(event, next ?? this, decoders);
-        else if (next !== null) {
-          this.clear();
-          for (const [key, value] of next) this.set(key, value);
+        if (event.type === 'reset') {
+          next = isShown ? new Map() : this;
+          next.clear();
+        } else if (event.type !== 'ready') apply(event, next ?? this, decoders);
+        else {
+          if (next !== null && next !== this) this.#replace(next);
           next = null;
+          isShown = true;
         }
         if (next === null) this.#notify();
       }
@@ -75,6 +78,11 @@ export class Mirror<V = string> extends Map<string, V> implements AsyncDisposabl
     }
     this.#stop.abort(this.#failure?.error);
     this.#notify();
+  }
+
+  #replace(entries: ReadonlyMap<string, V>): void {
+    this.clear();
+    for (const [key, value] of entries) this.set(key, value);
   }
 
   #notify(): void {
