@@ -45,7 +45,6 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'server/shards/admin/status-types.ts',
       'server/commands/hints.ts',
       'server/commands/help.ts',
-      'server/resp/quoted.ts',
       'store/base/split-words.ts',
     ],
   },

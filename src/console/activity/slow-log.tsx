@@ -6,13 +6,13 @@ import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { command, view } from '../base/api.ts';
-import { shown } from '../base/bytes.ts';
+import { shown, shownArguments } from '../base/bytes.ts';
 import { duration, localTime } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Bar, Choice, Missing, Pending, Table } from '../parts/widgets.tsx';
 
-const ARGUMENTS_BYTES_MAX = 400;
+const ARGUMENTS_CHARS_MAX = 400;
 
 export function SlowLog(): VNode {
   const loaded = useLoad(() => view('slowlog'), [], 'live');
@@ -78,11 +78,7 @@ export function SlowLog(): VNode {
                 <td>{nodeNameOf(node)}</td>
                 <td>
                   <p class="data">
-                    <strong>{shown(first)}</strong>{' '}
-                    {shown(
-                      rest.map((arg) => (/^\S+$/.test(arg) ? arg : `"${arg}"`)).join(' '),
-                      ARGUMENTS_BYTES_MAX,
-                    )}
+                    <strong>{shown(first)}</strong> {shownArguments(rest, ARGUMENTS_CHARS_MAX)}
                   </p>
                   <small>
                     {address} {shown(name)}

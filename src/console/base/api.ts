@@ -35,6 +35,8 @@ export interface RequestOptions {
   readonly authorization?: string;
   /** For work that takes several requests, during which the user may select another database. */
   readonly database?: number;
+  /** Asks for replies that keep their RESP types. */
+  readonly typed?: true;
 }
 
 export async function signIn(user: string, password: string): Promise<void> {
@@ -60,6 +62,7 @@ export async function send(path: string, sending: RequestOptions = {}): Promise<
   const headers = {
     accept: 'application/json, application/problem+json',
     'x-kvorum-console': '1',
+    ...(sending.typed && { 'kvorum-replies': 'typed' }),
     ...(authorization !== null && { authorization }),
     ...(body !== undefined && { 'content-type': 'application/json' }),
   };

@@ -1,11 +1,26 @@
-/** Keys and values are byte strings here, as in the store: one character for each byte. */
+/**
+ * Keys and values are byte strings here, as in the store: one character for each byte.
+ *
+ * They are shown and typed in one notation: `\xHH` is a byte, and all other text stands for its UTF-8. So
+ * paths, JSON and regular expressions keep their backslashes. Only a backslash that would start an escape is
+ * written as one, `\x5c`.
+ */
 
 /** Bytes as the HTTP API represents them in JSON: as text, or in base64. */
 export type JsonBytes = string | { readonly base64: string };
 
-/** Control characters, and characters that are invisible or change the direction of writing. */
-const INVISIBLE = /[\p{Cc}\u00ad\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff]/gu;
-const NAMED: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+/** Characters that are invisible, look like a space, or merge with the letter before them. */
+const INVISIBLE = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u0300-\u036f]/v;
+/**
+ * Emoji, and words in Arabic and Indic scripts, contain such characters with a visible effect. The first
+ * lookahead only saves time.
+ */
+const JOINED = /(?=\p{Emoji}\P{ASCII})\p{RGI_Emoji}|\p{Join_Control}(?<=[\p{Script=Arabic}\p{M}].)(?=\p{L})/v;
+const JOINED_OR_INVISIBLE = new RegExp(`(${JOINED.source})|${INVISIBLE.source}`, 'gv');
+/** White space at the edge of a value or at the end of a line. */
+const OUTER_SPACE = /^[ \t\n]|[ \t](?=\n)|[ \t\n]$/g;
+const ESCAPE = /\\x([\da-fA-F]{2})/g;
+const EMPTY_NAME = '(empty name)';
 const NOT_ASCII = /[\u0080-\uffff]/;
 const CHUNK_BYTES = 8192;
 
@@ -28,6 +43,7 @@ export function jsonOf(bytes: string): JsonBytes {
  * character may be incomplete.
  */
 export function textOf(bytes: string, cut = false): string | null {
+  if (!NOT_ASCII.test(bytes)) return bytes;
   try {
     const array = Uint8Array.from(bytes, (byte) => byte.charCodeAt(0));
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(array, { stream: cut });
@@ -44,31 +60,48 @@ export function percentEncoded(bytes: string): string {
   return bytes.replaceAll(/[^\w-]/g, (byte) => `%${hexOf(byte)}`);
 }
 
-function escaped(bytes: string): string {
-  return NAMED[bytes] ?? Array.from(bytes, (byte) => `\\x${hexOf(byte)}`).join('');
+export function escaped(bytes: string): string {
+  return Array.from(bytes, (byte) => `\\x${hexOf(byte)}`).join('');
 }
 
-/**
- * Shows invisible characters with the escapes that the command line accepts. `lines`: keeps newlines and
- * tabs.
- */
+/** Escapes the invisible characters of a message. `lines`: keeps newlines and tabs. */
 export function visible(text: string, lines = false): string {
-  return text.replaceAll(INVISIBLE, (found) =>
-    lines && '\n\t'.includes(found) ? found : escaped(bytesOf(found)),
+  return text.replaceAll(JOINED_OR_INVISIBLE, (found, joined?: string) =>
+    joined !== undefined || (lines && '\n\t'.includes(found)) ? found : escaped(bytesOf(found)),
   );
 }
 
-/** Returns the first `max` bytes as one line of printable text. */
-export function shown(bytes: string, max = 200): string {
-  const [head, cut] = [bytes.slice(0, max), bytes.length > max];
-  const text = textOf(head, cut);
-  return (text === null ? head.replaceAll(/[^ -~]/g, escaped) : visible(text)) + (cut ? '…' : '');
+function printable(bytes: string, lines: boolean, cut: boolean): string {
+  return visible(textOf(bytes, cut) ?? bytes.replaceAll(/[\x80-\xff]/g, escaped), lines) + (cut ? '…' : '');
+}
+
+/** Returns the first `max` bytes in the notation. `lines`: keeps newlines and tabs. */
+export function shown(bytes: string, max = 200, lines = false): string {
+  const head = bytes.slice(0, max).replaceAll(ESCAPE, '\\x5cx$1');
+  return printable(head, lines, bytes.length > max).replaceAll(OUTER_SPACE, escaped);
+}
+
+/** The inverse of {@link shown}. */
+export function parsed(text: string): string {
+  return bytesOf(text).replaceAll(ESCAPE, (_all, hex: string) =>
+    String.fromCharCode(Number.parseInt(hex, 16)),
+  );
+}
+
+/** Like {@link shown}, as an argument of the command line, where quotes and backslashes need a backslash. */
+export function quoted(bytes: string, max = 200): string {
+  return `"${printable(bytes.slice(0, max).replaceAll(/["\\]/g, '\\$&'), false, bytes.length > max)}"`;
+}
+
+/**
+ * Returns the first `max` characters of a command's arguments, with quotes where the command line needs them.
+ */
+export function shownArguments(args: readonly string[], max: number): string {
+  const line = args.map((arg) => (/^[!#-&(-[\]-~]+$/.test(arg) ? arg : quoted(arg, Infinity))).join(' ');
+  return line.length > max ? `${line.slice(0, max)}…` : line;
 }
 
 export function shownKey(key: string, max?: number): string {
-  return key === ''
-    ? '(empty name)'
-    : key.startsWith(' ') || key.endsWith(' ')
-      ? `"${shown(key, max)}"`
-      : shown(key, max);
+  if (key === EMPTY_NAME) return key.replace('(', escaped);
+  return key === '' ? EMPTY_NAME : shown(key, max);
 }

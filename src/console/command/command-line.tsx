@@ -11,20 +11,25 @@ import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { helpOn } from '../../server/commands/help.ts';
 import { Hints } from '../../server/commands/hints.ts';
 import type { Session } from '../../server/console/views.ts';
-import { splitWords } from '../../store/base/split-words.ts';
-import { type ApiError, ask, command, login, selected, view } from '../base/api.ts';
-import { bytesOf, shown } from '../base/bytes.ts';
+import { type ApiError, ask, login, selected, view } from '../base/api.ts';
+import { jsonOf, visible } from '../base/bytes.ts';
 import { duration } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Pending } from '../parts/widgets.tsx';
+import { argumentsOf } from './arguments.ts';
 import { Prompt } from './prompt.tsx';
-import { replyText } from './reply-text.ts';
+import { errorText, type Reply, replyText } from './reply-text.ts';
 
 const EXCHANGES_MAX = 100;
-const LINE_BYTES_MAX = 1000;
+const LINE_CHARS_MAX = 1000;
 
-const FLUSH = { title: 'Delete all keys?', body: 'This command empties all nodes.', verb: 'Delete all' };
+const FLUSHALL = { title: 'Delete all keys?', body: 'FLUSHALL empties every database.', verb: 'Delete all' };
+const flushDb = (database: number): typeof FLUSHALL => ({
+  title: `Delete all keys of database ${database}?`,
+  body: 'The other databases keep their keys.',
+  verb: 'Delete all',
+});
 const KEYS = {
   title: 'Scan all keys in one command?',
   body: 'With this many keys, KEYS blocks every other client. SCAN and the Keys page do not.',
@@ -59,7 +64,7 @@ export function CommandLine({ session }: { session: Session }): VNode {
   if (loaded.data === undefined) return <Pending of={loaded} />;
   const { hints, local, manyKeys } = loaded.data;
 
-  const run = (line: string, args: readonly string[]): void => {
+  const run = (line: string, args: readonly string[] | string): void => {
     const exchange: Exchange = { line };
     const { database } = selected;
     if (exchanges.push(exchange) > EXCHANGES_MAX) exchanges.shift();
@@ -68,21 +73,18 @@ export function CommandLine({ session }: { session: Session }): VNode {
       const began = performance.now();
       const reply = await replyTo(args, database, hints, local).then(
         (text) => ({ text, failed: false }),
-        ({ code, message }: ApiError) => ({
-          text: shown(bytesOf(`(error) ${code} ${message}`), LINE_BYTES_MAX),
-          failed: true,
-        }),
+        (error: ApiError) => ({ text: errorText(error), failed: true }),
       );
       exchange.reply = { ...reply, ms: performance.now() - began };
       redraw({});
     });
   };
   const entered = (line: string): void => {
-    const args = splitWords(bytesOf(line)) ?? [];
-    const name = args[0]?.toUpperCase() ?? '';
+    const args = argumentsOf(line);
+    const name = typeof args === 'string' ? '' : (args[0]?.toUpperCase() ?? '');
     if (name === 'CLEAR') return redraw(exchanges.splice(0));
-    const warning = /^FLUSH(ALL|DB)$/.test(name) ? FLUSH : name === 'KEYS' && manyKeys ? KEYS : null;
-    if (warning === null) return run(line, args);
+    const warning = { FLUSHALL, FLUSHDB: flushDb(selected.database), KEYS: manyKeys && KEYS }[name];
+    if (!warning) return run(line, args);
     const act = async (): Promise<string> => {
       run(line, args);
       return '';
@@ -99,7 +101,8 @@ export function CommandLine({ session }: { session: Session }): VNode {
         {exchanges.map((exchange) => (
           <div key={exchange}>
             <p class="data typed">
-              {shown(bytesOf(exchange.line), LINE_BYTES_MAX)}{' '}
+              {visible(exchange.line.slice(0, LINE_CHARS_MAX))}
+              {exchange.line.length > LINE_CHARS_MAX && '…'}{' '}
               <small>{exchange.reply && duration(exchange.reply.ms)}</small>
             </p>
             <pre class={exchange.reply?.failed ? 'data error' : 'data'}>{exchange.reply?.text ?? '…'}</pre>
@@ -111,18 +114,21 @@ export function CommandLine({ session }: { session: Session }): VNode {
   );
 }
 
-/** Produces the output for one typed line. `args` is empty if the line could not be split into arguments. */
+/** Produces the output for one typed line. */
 async function replyTo(
-  args: readonly string[],
+  args: readonly string[] | string,
   database: number,
   hints: Hints,
   local: readonly string[],
 ): Promise<string> {
-  const [name, sub] = args.slice(0, 2).map((word) => word.toLowerCase());
-  if (name === undefined) return 'Not sent: the quotes do not match.';
+  if (typeof args === 'string') return `Not sent: ${args}.`;
+  const [name = '', sub] = args.slice(0, 2).map((word) => word.toLowerCase());
   if (name === 'select') return 'Not sent: choose the database above.';
   if (database !== selected.database) return 'Not sent: another database was chosen meanwhile.';
   if (name === 'help') return helpOn(hints, args.slice(1), 'CLEAR empties this list').trim();
-  if (!local.includes(name) && !local.includes(`${name}|${sub}`)) return replyText(await command(args));
-  return replyText((await ask<{ result: unknown }>('v1/console/local', { body: { args } })).result);
+  const isLocal = local.includes(name) || local.includes(`${name}|${sub}`);
+  const { result } = await (isLocal
+    ? ask<{ result: Reply }>('v1/console/local', { body: { args } })
+    : ask<{ result: Reply }>('v1/command', { body: args.map(jsonOf), typed: true }));
+  return replyText(result, isLocal);
 }

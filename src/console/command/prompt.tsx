@@ -20,7 +20,11 @@ export function Prompt({
   /** How many entries back in the history the user has moved. */
   const [back, setBack] = useState(0);
   const input = useRef<HTMLInputElement>(null);
-  useLayoutEffect(() => input.current?.focus(), []);
+  const [problem, setProblem] = useState('');
+  useLayoutEffect(() => {
+    // Each arrow key in the list of databases creates a new prompt.
+    if (!(document.activeElement instanceof HTMLSelectElement)) input.current?.focus();
+  }, []);
   const hinted = line.length > HINTED_CHARS_MAX ? '' : line;
   const [found, word] = hints.complete(hinted);
   const candidates = word === '' ? [] : found;
@@ -42,14 +46,26 @@ export function Prompt({
     } else return;
     event.preventDefault();
   };
+  const pasted = (event: ClipboardEvent): void => {
+    if (!/[\r\n]/.test(event.clipboardData?.getData('text/plain').trim() ?? '')) return;
+    // The field would join the lines into one command.
+    event.preventDefault();
+    setProblem('Nothing was pasted: the text has several lines. Paste one command at a time.');
+  };
   const submit = (event: Event): void => {
     event.preventDefault();
     if (line.trim() !== '') entered(line);
     setLine('');
     setBack(0);
+    setProblem('');
   };
   return (
     <form onSubmit={submit}>
+      {problem !== '' && (
+        <p class="notice warning" role="alert">
+          {problem}
+        </p>
+      )}
       <div class="row">
         <div class="prompt grow data">
           <span aria-hidden="true">
@@ -64,7 +80,11 @@ export function Prompt({
             autocapitalize="off"
             spellcheck={false}
             value={line}
-            onInput={({ currentTarget }) => setLine(currentTarget.value)}
+            onInput={({ currentTarget }) => {
+              setLine(currentTarget.value);
+              setProblem('');
+            }}
+            onPaste={pasted}
             onKeyDown={pressed}
           />
         </div>

@@ -1,31 +1,46 @@
-/** Formats a reply of the HTTP API as redis-cli does, except that JSON does not preserve the RESP types. */
-import { bytesOf, type JsonBytes, shown, visible } from '../base/bytes.ts';
+/** Formats a typed reply of the HTTP API as redis-cli does. */
+import { bytesOf, type JsonBytes, quoted, shown, visible } from '../base/bytes.ts';
 import { count, size } from '../base/format.ts';
 
 const ELEMENTS_MAX = 1000;
 const ELEMENT_BYTES_MAX = 1024;
 const TEXT_CHARS_MAX = 65_536;
 
-export function replyText(reply: unknown): string {
-  if (reply === 'OK') return reply;
-  // Multi-line reports, such as the reply to INFO, are shown as plain text.
-  if (typeof reply === 'string' && reply.includes('\n') && reply.length <= TEXT_CHARS_MAX)
+export type Reply =
+  | JsonBytes
+  | number
+  | boolean
+  | null
+  | Reply[]
+  | { readonly map: Reply[] }
+  | { readonly status: JsonBytes }
+  | { readonly integer: string }
+  | { readonly double: string }
+  | { readonly error: { readonly code: string; readonly message: string } };
+
+/** `isReport`: the reply is no stored value, so its lines are shown as plain text, like those of INFO. */
+export function replyText(reply: Reply, isReport: boolean): string {
+  if (isReport && typeof reply === 'string' && reply.includes('\n') && reply.length <= TEXT_CHARS_MAX)
     return visible(reply.replaceAll('\r\n', '\n'), true);
   return linesOf(reply, { elements: ELEMENTS_MAX }).join('\n');
 }
 
-function linesOf(reply: unknown, left: { elements: number }): string[] {
+function linesOf(reply: Reply, left: { elements: number }): string[] {
   if (reply === null) return ['(nil)'];
   if (typeof reply === 'number' || typeof reply === 'boolean') return [`${reply}`];
-  if (isBytes(reply)) return [quote(reply)];
-  const isList = Array.isArray(reply);
-  const items: readonly unknown[] = isList ? reply : Object.values(reply as object);
-  const names = isList ? null : Object.keys(reply as object);
-  const lines: string[] = items.length === 0 ? ['(empty)'] : [];
-  for (const [at, item] of items.entries()) {
-    if (left.elements === 0) return [...lines, `… and ${count(items.length - at)} more`];
+  if (typeof reply === 'string' || 'base64' in reply) return [quote(reply)];
+  if ('status' in reply) return [shown(bytesOf(reply.status), ELEMENT_BYTES_MAX)];
+  if ('integer' in reply) return [reply.integer];
+  if ('double' in reply) return [reply.double];
+  if ('error' in reply) return [errorText(reply.error)];
+  const [items, width] = Array.isArray(reply) ? [reply, 1] : [reply.map, 2];
+  const length = items.length / width;
+  const lines: string[] = length === 0 ? ['(empty)'] : [];
+  for (let at = 0; at < length; at += 1) {
+    if (left.elements === 0) return [...lines, `… and ${count(length - at)} more`];
     left.elements -= 1;
-    const head = names === null ? `${at + 1}) ` : `${at + 1}# ${quote(names[at] ?? '')} => `;
+    const [first = null, item = first] = items.slice(at * width, (at + 1) * width);
+    const head = width === 1 ? `${at + 1}) ` : `${at + 1}# ${linesOf(first, left).join(' ')} => `;
     lines.push(
       ...linesOf(item, left).map((line, row) => (row === 0 ? head : ' '.repeat(head.length)) + line),
     );
@@ -33,18 +48,13 @@ function linesOf(reply: unknown, left: { elements: number }): string[] {
   return lines;
 }
 
-/**
- * Whether a reply is a string or base64-encoded bytes. The check is strict, because a hash may also have a
- * field named "base64".
- */
-function isBytes(reply: unknown): reply is JsonBytes {
-  if (typeof reply === 'string') return true;
-  const { base64 } = reply as { base64?: unknown };
-  if (typeof base64 !== 'string' || Object.keys(reply as object).length > 1) return false;
-  return base64.length % 4 === 0 && /^[A-Za-z\d+/]+={0,2}$/.test(base64);
+export function errorText({ code, message }: { code: string; message: string }): string {
+  return shown(bytesOf(`(error) ${code} ${message}`), ELEMENT_BYTES_MAX);
 }
 
 function quote(value: JsonBytes): string {
   const bytes = bytesOf(value);
-  return `"${shown(bytes, ELEMENT_BYTES_MAX)}"${bytes.length > ELEMENT_BYTES_MAX ? ` (${size(bytes.length)})` : ''}`;
+  return (
+    quoted(bytes, ELEMENT_BYTES_MAX) + (bytes.length > ELEMENT_BYTES_MAX ? ` (${size(bytes.length)})` : '')
+  );
 }

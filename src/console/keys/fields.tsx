@@ -1,39 +1,45 @@
-/** Form fields for binary data. */
-import type { VNode } from 'preact';
-import { quoted } from '../../server/resp/quoted.ts';
-import { splitWords } from '../../store/base/split-words.ts';
-import { bytesOf, textOf, visible } from '../base/bytes.ts';
+/** Form fields for bytes, in the notation of `bytes.ts`. */
+import type { TargetedClipboardEvent, VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { bytesOf, escaped, parsed, shown } from '../base/bytes.ts';
 import type { FormValues } from '../parts/dialog.tsx';
 
 /** Values longer than this are shown in parts, and can't be edited. */
 export const PART_BYTES = 65_536;
 
-/** Bytes that a browser would change or hide, such as a carriage return, are edited as escapes. */
 export function BytesField({ name, bytes = '' }: { name: string; bytes?: string }): VNode {
   const lines = name === 'Value';
-  const text = textOf(bytes);
-  const plain = text !== null && visible(text, lines) === text;
-  const shared = {
-    name,
-    class: 'data',
-    spellcheck: false,
-    defaultValue: plain ? text : quoted(bytes).slice(1, -1),
+  const [text, setText] = useState(() => shown(bytes, Infinity, lines));
+  /** A browser would drop carriage returns, and in a field of one line also newlines. */
+  const onPaste = (event: TargetedClipboardEvent<HTMLInputElement | HTMLTextAreaElement>): void => {
+    const field = event.currentTarget;
+    const pasted = event.clipboardData?.getData('text/plain') ?? '';
+    const kept = pasted.replaceAll(lines ? /\r/g : /[\r\n]/g, escaped);
+    if (kept === pasted) return;
+    event.preventDefault();
+    field.setRangeText(kept, field.selectionStart ?? 0, field.selectionEnd ?? 0, 'end');
+    setText(field.value);
   };
+  const onInput = ({ currentTarget }: { currentTarget: { value: string } }): void =>
+    setText(currentTarget.value);
+  const shared = { name, class: 'data', spellcheck: false, value: text, onInput, onPaste };
   return (
     <label>
       {name}
-      {!plain && <small>With escapes: \xff, \n, \" and \\</small>}
       {lines ? <textarea {...shared} rows={8} /> : <input {...shared} autocomplete="off" />}
-      {!plain && <input type="hidden" name={`${name} escaped`} value="yes" />}
+      {parsed(text) !== bytesOf(text) && (
+        <small>Each \xHH is one byte. To store such text as it is, write its backslash as \x5c.</small>
+      )}
     </label>
   );
 }
 
 export function bytesIn(values: FormValues, name: string): string {
-  const bytes = bytesOf(values(name));
-  if (values(`${name} escaped`) === '') return bytes;
-  const [word, more] = splitWords(`"${bytes}"`) ?? [];
-  if (word === undefined || more !== undefined)
-    throw new Error(`${name}: write a quote as \\" and a backslash as \\\\.`);
-  return word;
+  return parsed(values(name));
+}
+
+/** Returns the name for a key. An empty one is valid, but most likely a mistake. */
+export function nameIn(values: FormValues): string {
+  if (values('Name') === '') throw new Error('Enter a name.');
+  return bytesIn(values, 'Name');
 }

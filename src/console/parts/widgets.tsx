@@ -2,7 +2,7 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ApiError } from '../base/api.ts';
-import { bytesOf, textOf, visible } from '../base/bytes.ts';
+import { parsed, shown, visible } from '../base/bytes.ts';
 import type { Loaded } from '../base/use-load.ts';
 
 const MESSAGE_CHARS_MAX = 1000;
@@ -111,10 +111,13 @@ export function Search(props: {
   const { value } = props;
   /** `null` unless the user has typed something that is not searched for yet. */
   const [typed, setTyped] = useState<string | null>(null);
+  /** Stays in the field, although the same bytes may be shown differently. */
+  const [searched, setSearched] = useState('');
   useEffect(() => {
     if (typed === null) return undefined;
     const timer = setTimeout(() => {
-      props.search(bytesOf(typed));
+      props.search(parsed(typed));
+      setSearched(typed);
       setTyped(null);
     }, TYPING_MS);
     return () => clearTimeout(timer);
@@ -128,7 +131,7 @@ export function Search(props: {
       maxLength={props.maxLength}
       autocapitalize="off"
       spellcheck={false}
-      value={typed ?? textOf(value) ?? value}
+      value={typed ?? (parsed(searched) === value ? searched : shown(value, Infinity))}
       onInput={({ currentTarget }) => setTyped(currentTarget.value)}
     />
   );

@@ -33,6 +33,7 @@ export async function runLocal(
   args: readonly string[],
 ): Promise<JsonReply> {
   const reply = new JsonReply();
+  reply.isTyped = true;
   const command = resolve(args);
   if (typeof command === 'string') reply.error(command);
   else if (command.kind !== 'local' || !LOCAL_COMMANDS.includes(command.name))
