@@ -1,6 +1,6 @@
 /** The layout around the pages. The URL fragment selects the page. */
 import type { VNode } from 'preact';
-import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { nodeNameOf } from '../server/reports/node-name.ts';
 import type { Session } from '../server/console/views.ts';
 import { ClientsPage } from './activity/clients.tsx';
@@ -18,7 +18,6 @@ import { KeyBrowser } from './keys/browser.tsx';
 import { LargestKeys } from './keys/largest.tsx';
 import { MemoryPage } from './keys/memory.tsx';
 import { LocksPage } from './locks/locks.tsx';
-import { Confirm } from './parts/dialog.tsx';
 
 /**
  * The pages of the console. `icon` is an SVG path in a 16 × 16 view box. `live`: the page refreshes itself.
@@ -123,7 +122,6 @@ export function Brand(): VNode {
 
 export function Shell({ session, switchUser }: { session: Session; switchUser: () => void }): VNode {
   const { name, params } = useRoute();
-  const confirm = useContext(Confirm);
   const [live, setLive] = useState(true);
   const heading = useRef<HTMLHeadingElement>(null);
   const { shard } = session;
@@ -139,8 +137,6 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
     document.querySelector('nav [aria-current=page]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
     document.title = `${page.title} · ${node} · kvorum`;
   }, [page]);
-  // The browser's Back button can select another database, which an open dialog must not change.
-  useLayoutEffect(() => confirm(null), [database]);
   return (
     <div class="shell">
       <header>

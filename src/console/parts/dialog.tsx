@@ -1,6 +1,10 @@
-/** The dialog that confirms every change, and the toast that reports the result. */
+/**
+ * The dialog that confirms every change, and the toast that reports the result. A dialog names what it
+ * changes, and closes when the user goes to another URL.
+ */
 import { type ComponentChildren, type Context, createContext, type VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { keepFocus } from './focus.ts';
 import { Problem } from './widgets.tsx';
 
 const NOTE_MS = 8000;
@@ -10,6 +14,8 @@ export type FormValues = (name: string) => string;
 
 export interface DialogOptions {
   readonly title: string;
+  /** What the action applies to, unless the title says it. */
+  readonly subject?: ComponentChildren;
   readonly body: ComponentChildren;
   /** The label of the submit button. */
   readonly verb: string;
@@ -20,9 +26,9 @@ export interface DialogOptions {
   readonly act: (values: FormValues) => Promise<string>;
 }
 
-/** Opens a dialog; `null` closes it. */
-export const Confirm: Context<(options: DialogOptions | null) => void> = createContext(
-  (_options: DialogOptions | null) => {},
+/** Opens a dialog. */
+export const Confirm: Context<(options: DialogOptions) => void> = createContext(
+  (_options: DialogOptions) => {},
 );
 
 export function Dialogs({ children }: { children: ComponentChildren }): VNode {
@@ -32,6 +38,7 @@ export function Dialogs({ children }: { children: ComponentChildren }): VNode {
     const timer = setTimeout(() => setNote(''), NOTE_MS);
     return () => clearTimeout(timer);
   }, [note]);
+  useEffect(keepFocus, []);
   return (
     <Confirm.Provider value={setOptions}>
       {children}
@@ -60,6 +67,12 @@ function Dialog({
     dialog.current.close();
     closed();
   };
+  useLayoutEffect(() => {
+    // The page's own events, such as that of a delayed search, are not trusted.
+    const left = ({ isTrusted }: Event): void => (isTrusted ? close() : undefined);
+    addEventListener('hashchange', left);
+    return () => removeEventListener('hashchange', left);
+  }, []);
   const submit = async (values: FormValues): Promise<void> => {
     if (busy) return;
     setBusy(true);
@@ -82,7 +95,10 @@ function Dialog({
         }
         onSubmit={(event) => void submit(formValuesOf(event))}
       >
-        <h2 id="dialog-title">{options.title}</h2>
+        <hgroup id="dialog-title">
+          <h2>{options.title}</h2>
+          {options.subject && <p>{options.subject}</p>}
+        </hgroup>
         {options.body}
         <Problem error={error} />
         <div class="row end">
