@@ -1,24 +1,23 @@
 /**
  * The key browser: a search and the tree of its keys, next to the open key. The URL holds both.
  *
- * So any view can be bookmarked: `#keys?db=2&match=user:*:cart&type=hash&key=user:42:cart`. A search is a
- * prefix, or a SCAN pattern if it contains `*`, `?` or `[`. Names are grouped into folders at each `:` and
- * `/`. Control characters and invalid UTF-8 are shown and edited as escapes, such as `\x1b`.
+ * So any view can be bookmarked: `#keys?db=2&match=user:*:cart&type=hash&key=user:42:cart`. A search is
+ * described in `scan.ts`. Names are grouped into folders at each `:` and `/`.
  */
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
 import { ALL_SEPARATORS } from '../../server/reports/key-tree.ts';
 import { selected } from '../base/api.ts';
-import { changeParams, LINKED_BYTES_MAX, linkTo, type Params } from '../base/route.ts';
+import { changeParams, linkTo, type Params } from '../base/route.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Search, Select } from '../parts/widgets.tsx';
 import { bulkDeletion } from './bulk-deletion.tsx';
-import { BytesField, bytesIn } from './fields.tsx';
+import { BytesField, bytesIn, nameIn } from './fields.tsx';
 import { LeaseLink } from './lock-view.tsx';
 import { filterOf } from './scan.ts';
-import { Split } from './split.tsx';
-import { runIf } from './store.ts';
+import { Split, useOpenKey } from './split.tsx';
+import { runIfUnchanged } from './store.ts';
 import { KeyTree } from './tree.tsx';
 import { COLLECTIONS, STRING, TYPE_NAMES, typeName } from './types.ts';
 
@@ -30,31 +29,27 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
   const { match = '', type = '', by = ALL_SEPARATORS } = params;
   const separators = Object.hasOwn(LAYOUTS, by) ? by : ALL_SEPARATORS;
   const lease = /^\d{1,15}$/.test(params['lease'] ?? '') ? Number(params['lease']) : 0;
-  const scope = { ...filterOf(match), type, lease, database: selected.database, buckets: session.buckets };
-  /** The open key, if its name is too long for the URL. */
-  const [unlinked, setUnlinked] = useState<string | null>(null);
-  const open = params['key'] ?? unlinked;
+  const isGlob = params['glob'] !== undefined;
+  const { database } = selected;
+  const scope = { ...filterOf(match, isGlob), type, lease, database, buckets: session.buckets };
+  const [open, setOpen] = useOpenKey('keys', params);
   const [round, setRound] = useState({});
   const changed = (): void => setRound({});
   const change = (changes: Params, mode?: 'replace'): void => changeParams('keys', changes, mode);
-  const setOpen = (key: string | null): void => {
-    const isLinked = key !== null && key.length <= LINKED_BYTES_MAX;
-    setUnlinked(isLinked ? null : key);
-    change({ key: isLinked ? key : undefined });
-  };
   const create = (): void =>
     confirm({
       title: 'New key',
+      subject: `In database ${database}`,
       body: <NewKey />,
       verb: 'Create',
       async act(values) {
-        const key = bytesIn(values, 'Name');
+        const key = nameIn(values);
         const { add, fields } = COLLECTIONS[values('type')] ?? STRING;
         const call = add(
           key,
           fields.map((name) => bytesIn(values, name)),
         );
-        await runIf(key, { exists: false }, [call], 'A key of this name exists already.');
+        await runIfUnchanged({ database, key, version: 0 }, [call]);
         setOpen(key);
         changed();
         return 'The key is created.';
@@ -87,6 +82,14 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
           value={separators}
           choose={(chosen) => change({ by: chosen === ALL_SEPARATORS ? undefined : chosen })}
         />
+        <label class="inline" title="Match whole names as SCAN does, with *, ?, [a-z] and \">
+          <input
+            type="checkbox"
+            checked={isGlob}
+            onChange={() => change({ glob: isGlob ? undefined : '1' })}
+          />
+          Glob
+        </label>
         <button onClick={changed}>Reload</button>
       </div>
       {lease !== 0 && (
@@ -100,7 +103,7 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
         </p>
       )}
       <KeyTree
-        key={JSON.stringify([match, type, lease, separators])}
+        key={JSON.stringify([match, isGlob, type, lease, separators])}
         scope={scope}
         separators={separators}
         round={round}

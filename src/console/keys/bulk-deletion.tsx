@@ -13,7 +13,7 @@ import { count, counted } from '../base/format.ts';
 import type { DialogOptions } from '../parts/dialog.tsx';
 import { Fact, Problem } from '../parts/widgets.tsx';
 import { ForcedRelease } from './lock-view.tsx';
-import { filterOf, scan, type Scope } from './scan.ts';
+import { prefixOf, scan, type Scope } from './scan.ts';
 import { LOCK, typeName } from './types.ts';
 
 /** The preview stops when it has this many keys, or names of this size. */
@@ -118,7 +118,7 @@ function Preview({ deletion }: { deletion: Deletion }): VNode {
     <>
       <dl class="row wide">
         <Fact name="Database">{database}</Fact>
-        {(pattern === '' || prefix !== filterOf(pattern).prefix) && (
+        {(pattern === '' || prefix !== prefixOf(pattern)) && (
           <Fact name="Names begin with">{prefix === '' ? 'anything' : <code>{shownKey(prefix)}</code>}</Fact>
         )}
         {pattern !== '' && (

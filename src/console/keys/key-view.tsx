@@ -1,7 +1,7 @@
 /** One key: its metadata, the actions that apply to any key, and the view for its type. */
 import type { VNode } from 'preact';
 import { useContext, useEffect, useRef, useState } from 'preact/hooks';
-import { ApiError, command } from '../base/api.ts';
+import { ApiError, command, selected } from '../base/api.ts';
 import { shownKey } from '../base/bytes.ts';
 import { count, duration, size } from '../base/format.ts';
 import { type Loaded, useLoad } from '../base/use-load.ts';
@@ -10,13 +10,22 @@ import { Choice, Fact, Pending } from '../parts/widgets.tsx';
 import { CollectionView } from './collection-view.tsx';
 import { ConsumerGroups } from './consumer-groups.tsx';
 import { DocumentView } from './document-view.tsx';
-import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
+import { BytesField, nameIn, PART_BYTES } from './fields.tsx';
 import { ForcedRelease, LeaseLink, LockView } from './lock-view.tsx';
 import { renameKey } from './rename.ts';
-import { GONE, runIf } from './store.ts';
+import { runIfUnchanged } from './store.ts';
 import { StringView } from './string-view.tsx';
 import { TypeBadge } from './key-name.tsx';
-import { BLOOM, COLLECTIONS, DOCUMENT, type KeyFacts, LOCK, STRING } from './types.ts';
+import {
+  BLOOM,
+  COLLECTIONS,
+  DOCUMENT,
+  type KeyFacts,
+  LOCK,
+  type Offer,
+  type SeenKey,
+  STRING,
+} from './types.ts';
 
 /** A longer name is shown in full only on request. */
 const HEADING_BYTES = 200;
@@ -42,7 +51,8 @@ function msOf(text: string): number {
 /**
  * Sends the commands one at a time: with a key name of megabytes, concurrent requests would stall the node.
  */
-async function factsOf(key: string, hasLeases: boolean): Promise<KeyFacts> {
+async function factsOf(seen: SeenKey): Promise<KeyFacts> {
+  const { key, version } = seen;
   const type = await command<string>(['TYPE', key]);
   const length =
     type === DOCUMENT || type === LOCK
@@ -51,45 +61,56 @@ async function factsOf(key: string, hasLeases: boolean): Promise<KeyFacts> {
   const ttlMs = Number(await command(['PTTL', key]));
   // The value is shown even if the user may not run MEMORY USAGE.
   const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
-  const lease = hasLeases
-    ? await command<number | null>(['KVORUM.LEASE', 'OF', key]).catch(() => null)
-    : null;
-  return { key, type, length, expiresAt: ttlMs < 0 ? null : Date.now() + ttlMs, bytes, lease };
+  const lease =
+    version !== null ? await command<number | null>(['KVORUM.LEASE', 'OF', key]).catch(() => null) : null;
+  return { ...seen, type, length, expiresAt: ttlMs < 0 ? null : Date.now() + ttlMs, bytes, lease };
+}
+
+async function see(key: string): Promise<SeenKey> {
+  const { database } = selected;
+  try {
+    const found = await command<{ version: number } | null>(['KVORUM.VERSION', key]);
+    return { database, key, version: found?.version ?? 0 };
+  } catch (error) {
+    if (error instanceof ApiError && error.code === 'NOPERM') return { database, key, version: null };
+    throw error;
+  }
 }
 
 /**
  * Loads the facts of a key. While the page is live it polls only the key's version, and returns the same
- * object until that changes, so that the value is not read again.
+ * object until that changes, so that the value is not read again. `refresh` resolves when it has new facts.
  */
-function useFacts(key: string): Loaded<KeyFacts> {
-  const last = useRef<{ readonly version: number | null; readonly facts: KeyFacts }>(null);
-  const hasVersion = useRef(key.length <= POLLED_NAME_BYTES_MAX);
-  const versionOf = async (): Promise<number | null> => {
-    try {
-      if (hasVersion.current)
-        return (await command<{ version: number } | null>(['KVORUM.VERSION', key]))?.version ?? null;
-    } catch (error) {
-      if (!(error instanceof ApiError && error.code === 'NOPERM')) throw error;
-      hasVersion.current = false;
-    }
-    return null;
-  };
+function useFacts(key: string): Loaded<KeyFacts> & { readonly refresh: () => Promise<void> } {
+  const last = useRef<KeyFacts>(null);
   const loaded = useLoad(
     async (signal) => {
-      const version = await versionOf();
-      if (last.current?.version === version) return last.current.facts;
-      const facts = await factsOf(key, hasVersion.current);
-      if (!signal.aborted) last.current = { version, facts };
+      const known = last.current;
+      if (known !== null && (known.version === null || key.length > POLLED_NAME_BYTES_MAX)) return known;
+      const seen = await see(key);
+      const facts = known?.version === seen.version ? known : await factsOf(seen);
+      if (!signal.aborted && last.current === known) last.current = facts;
       return facts;
     },
     [],
     'live',
   );
-  const reload = (): void => {
-    last.current = null;
+  const refresh = async (): Promise<void> => {
+    // After a failure, the next load reports the error.
+    last.current = await see(key)
+      .then(factsOf)
+      .catch(() => null);
     loaded.reload();
   };
-  return { ...loaded, reload };
+  return { ...loaded, ...(loaded.data && last.current && { data: last.current }), refresh };
+}
+
+function subjectOf({ database, key }: SeenKey): VNode {
+  return (
+    <>
+      <code>{shownKey(key)}</code> in database {database}
+    </>
+  );
 }
 
 export function KeyView({
@@ -111,12 +132,26 @@ export function KeyView({
   const ttlMs = facts?.expiresAt ? Math.max(0, facts.expiresAt - Date.now()) : null;
   const isLock = facts?.type === LOCK;
   const collection = COLLECTIONS[facts?.type ?? ''];
-  const edited = (): void => {
-    loaded.reload();
-    changed();
+  /** Shows the newer value behind a dialog whose change has failed. */
+  const failed = (error: unknown): never => {
+    void loaded.refresh();
+    throw error;
   };
-  const expire = (): void =>
+  const offer: Offer = (seen, { calls, done, ifZero, ...dialog }) =>
     confirm({
+      ...dialog,
+      subject: subjectOf(seen),
+      async act(values) {
+        const [reply] = await runIfUnchanged(seen, calls(values)).catch(failed);
+        if (reply === 0 && ifZero !== undefined) throw new Error(ifZero);
+        changed();
+        // Otherwise the user's next change could conflict with this one.
+        await loaded.refresh();
+        return done;
+      },
+    });
+  const expire = (seen: SeenKey): void =>
+    offer(seen, {
       title: 'Set the time to live',
       body: (
         <label>
@@ -129,44 +164,35 @@ export function KeyView({
         </label>
       ),
       verb: 'Set',
-      async act(values) {
+      calls(values) {
         const seconds = values('seconds').trim();
-        await runIf(
-          name,
-          { exists: true },
-          [seconds === '' ? ['PERSIST', name] : ['PEXPIRE', name, `${msOf(seconds)}`]],
-          GONE,
-        );
-        edited();
-        return 'The time to live is set.';
+        return [seconds === '' ? ['PERSIST', name] : ['PEXPIRE', name, `${msOf(seconds)}`]];
       },
+      done: 'The time to live is set.',
     });
-  const rename = (): void =>
+  const rename = (seen: SeenKey): void =>
     confirm({
       title: 'Rename the key',
+      subject: subjectOf(seen),
       body: <BytesField name="Name" bytes={name.length > PART_BYTES ? '' : name} />,
       verb: 'Rename',
       async act(values) {
-        const to = bytesIn(values, 'Name');
-        await renameKey(name, to);
+        const to = nameIn(values);
+        await renameKey(seen, to).catch(failed);
         setOpen(to);
         changed();
         return 'The key is renamed.';
       },
     });
-  const remove = (): void =>
+  const remove = (seen: SeenKey): void =>
     confirm({
       title: 'Delete this key?',
-      body: (
-        <>
-          <p class="data">{shownKey(name)}</p>
-          {isLock && <ForcedRelease />}
-        </>
-      ),
+      subject: subjectOf(seen),
+      body: isLock && <ForcedRelease />,
       verb: 'Delete',
       danger: true,
       async act() {
-        await command(['DEL', name]);
+        await runIfUnchanged(seen, [['DEL', name]]).catch(failed);
         setOpen(null);
         changed();
         return 'The key is deleted.';
@@ -183,7 +209,7 @@ export function KeyView({
             {wholeName ? 'Short name' : 'Full name'}
           </button>
         )}
-        <button onClick={loaded.reload}>Refresh</button>
+        <button onClick={() => void loaded.refresh()}>Refresh</button>
         <button onClick={() => setOpen(null)}>Close</button>
       </div>
       <Pending of={loaded} />
@@ -215,9 +241,9 @@ export function KeyView({
               )}
             </dl>
             <div class="row">
-              {!isLock && <button onClick={expire}>Set TTL</button>}
-              {!isLock && <button onClick={rename}>Rename</button>}
-              <button class="danger" onClick={remove}>
+              {!isLock && <button onClick={() => expire(facts)}>Set TTL</button>}
+              {!isLock && <button onClick={() => rename(facts)}>Rename</button>}
+              <button class="danger" onClick={() => remove(facts)}>
                 Delete
               </button>
             </div>
@@ -233,9 +259,9 @@ export function KeyView({
           {facts.type === 'stream' && streamPart !== 'Entries' ? (
             <ConsumerGroups facts={facts} />
           ) : collection ? (
-            <CollectionView key={facts.type} facts={facts} type={collection} edited={edited} />
+            <CollectionView key={facts.type} facts={facts} type={collection} offer={offer} />
           ) : facts.type === DOCUMENT ? (
-            <DocumentView facts={facts} edited={edited} />
+            <DocumentView facts={facts} offer={offer} />
           ) : isLock ? (
             <LockView facts={facts} />
           ) : facts.type === BLOOM ? (
@@ -243,7 +269,7 @@ export function KeyView({
               A Bloom filter can’t list its elements. Query it with BF.EXISTS on the command line.
             </p>
           ) : (
-            <StringView facts={facts} edited={edited} />
+            <StringView facts={facts} offer={offer} />
           )}
         </>
       )}

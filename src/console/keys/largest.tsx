@@ -4,17 +4,18 @@ import { useEffect, useState } from 'preact/hooks';
 import type { Views } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { size } from '../base/format.ts';
+import type { Params } from '../base/route.ts';
 import { Bar, Problem, Table } from '../parts/widgets.tsx';
 import { KeyName, TypeBadge } from './key-name.tsx';
 import { wholeName } from './scan.ts';
-import { Split } from './split.tsx';
+import { Split, useOpenKey } from './split.tsx';
 
 const KEYS_MAX = 50;
 const BEGINNING: Views['largest'] = { keys: [], next: 0, end: 1 };
 
-export function LargestKeys(): VNode {
+export function LargestKeys({ params }: { params: Params }): VNode {
   const [scan, setScan] = useState(BEGINNING);
-  const [open, setOpen] = useState<string | null>(null);
+  const [open, setOpen] = useOpenKey('largest', params);
   const [error, setError] = useState<Error>();
   const { keys, next, end } = scan;
   useEffect(() => {

@@ -4,34 +4,31 @@
  * Into another slot, the key is copied through the browser, which is not possible for streams and leased
  * keys.
  */
-import { ApiError, command } from '../base/api.ts';
-import { jsonOf } from '../base/bytes.ts';
-import { GONE, runIf, transaction } from './store.ts';
-import { cellOf } from './types.ts';
+import { ApiError } from '../base/api.ts';
+import { EXISTS, runIfUnchanged } from './store.ts';
+import { cellOf, type SeenKey } from './types.ts';
 
-const EXISTS = 'A key of this name exists already.';
-
-export async function renameKey(from: string, to: string): Promise<void> {
+export async function renameKey(seen: SeenKey, to: string): Promise<void> {
   try {
-    if ((await command(['RENAMENX', from, to])) === 0) throw new Error(EXISTS);
+    const [renamed] = await runIfUnchanged(seen, [['RENAMENX', seen.key, to]]);
+    if (renamed === 0) throw new Error(EXISTS);
   } catch (error) {
     if (!(error instanceof ApiError) || error.code !== 'CROSSSLOT') throw error;
-    await copyAndDelete(from, to);
+    await copyAndDelete(seen, to);
   }
 }
 
-async function copyAndDelete(from: string, to: string): Promise<void> {
+async function copyAndDelete(seen: SeenKey, to: string): Promise<void> {
+  const from = seen.key;
   const reads = [['TYPE'], ['KVORUM.LEASE', 'OF'], ['PEXPIRETIME'], ['DUMP']].map((read) => [...read, from]);
-  const { results, versions } = await runIf(from, { exists: true }, reads, GONE);
-  const [type, lease, expiresAt, payload] = results;
+  const [type, lease, expiresAt, payload] = await runIfUnchanged(seen, reads);
   // Consumer groups change without a new version of their key, so the copy could miss an acknowledgement.
   if (type === 'stream' || lease !== null)
     throw new Error(
       'A stream, or a key with a lease, must stay in its hash slot. Keep its hash tag, or put the old name in braces.',
     );
-  if ((await command(['EXISTS', to])) === 1) throw new Error(EXISTS);
-  await transaction({ mode: 'atomic', if: [{ key: jsonOf(from), version: versions[0] }] }, [
-    ['RESTORE', to, `${Math.max(0, Number(expiresAt))}`, cellOf(payload), 'ABSTTL'],
-    ['DEL', from],
-  ]);
+  const restore = ['RESTORE', to, `${Math.max(0, Number(expiresAt))}`, cellOf(payload), 'ABSTTL'];
+  await runIfUnchanged(seen, [restore, ['DEL', from]], 'atomic').catch((error: unknown) => {
+    throw error instanceof ApiError && error.code === 'BUSYKEY' ? new Error(EXISTS) : error;
+  });
 }

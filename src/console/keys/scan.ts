@@ -11,11 +11,18 @@ export interface Scope extends KeyFilter {
 }
 
 /**
- * Text without `*`, `?` or `[` is a prefix. For a pattern, the prefix is the text before its first wildcard.
+ * A search is a prefix, or a pattern if it contains `*`. The other wildcards of SCAN are common in names, so
+ * they apply only with `isGlob`.
  */
-export function filterOf(match: string): Pick<KeyFilter, 'prefix' | 'pattern'> {
-  if (!/[*?[]/.test(match)) return { prefix: match, pattern: '' };
-  return { prefix: /^[^*?[\\]*/.exec(match)?.[0] ?? '', pattern: match };
+export function filterOf(match: string, isGlob: boolean): Pick<KeyFilter, 'prefix' | 'pattern'> {
+  if (!isGlob && !match.includes('*')) return { prefix: match, pattern: '' };
+  const pattern = isGlob ? match : match.replaceAll(/[?[\]\\]/g, '\\$&');
+  return { prefix: prefixOf(pattern), pattern };
+}
+
+/** Returns the text before the first wildcard of a pattern. */
+export function prefixOf(pattern: string): string {
+  return (/^(?:\\.|[^*?[\\])*/s.exec(pattern)?.[0] ?? '').replaceAll(/\\(.)/gs, '$1');
 }
 
 /** Yields the parts of each range, and the share of the scan that is done. */

@@ -3,8 +3,20 @@
  * only the key.
  */
 import type { ComponentChildren, VNode } from 'preact';
-import { useLayoutEffect, useRef } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { changeParams, LINKED_BYTES_MAX, type Params } from '../base/route.ts';
 import { KeyView } from './key-view.tsx';
+
+/** The open key of a page, which the URL holds unless its name is too long. */
+export function useOpenKey(page: string, params: Params): [string | null, (key: string | null) => void] {
+  const [unlinked, setUnlinked] = useState<string | null>(null);
+  const setOpen = (key: string | null): void => {
+    const isLinked = key !== null && key.length <= LINKED_BYTES_MAX;
+    setUnlinked(isLinked ? null : key);
+    changeParams(page, { key: isLinked ? key : undefined });
+  };
+  return [params['key'] ?? unlinked, setOpen];
+}
 
 export function Split({
   open,

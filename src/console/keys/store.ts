@@ -1,69 +1,36 @@
-/** Writes keys without overwriting what another client has written meanwhile. */
+/** Every change to a key goes through here, and applies only to the version that the user saw. */
 import { ApiError, ask } from '../base/api.ts';
 import { jsonOf } from '../base/bytes.ts';
-import { type Call, cellOf } from './types.ts';
+import type { Call, SeenKey } from './types.ts';
 
 const CHANGED =
-  'Another client has changed this key meanwhile; nothing was written. Copy what you typed, and cancel to see the new value.';
-export const GONE = 'The key does not exist any more; nothing was written.';
-/**
- * Maximum number of attempts to change an element. An attempt fails if another client changes any element of
- * the collection at the same time.
- */
-const TRIES_MAX = 30;
+  'Another client has changed this key meanwhile; nothing was written. Copy what you typed, and cancel to see the new value. If the key changes constantly, use the command line.';
+const GONE = 'The key does not exist any more; nothing was written.';
+export const EXISTS = 'A key of this name exists already.';
 
 interface Outcome {
+  readonly succeeded: boolean;
   readonly results: readonly unknown[];
-  readonly versions: readonly unknown[];
+  readonly versions: readonly number[];
 }
 
 /**
- * Runs the commands in `calls` as a transaction if the condition holds for the key. If it does not, rejects
- * with the message `otherwise`.
+ * Runs the commands as a transaction and resolves to their replies, unless the key has another version by
+ * now. `atomic`: a failed write undoes the others.
  */
-export function runIf(
-  key: string,
-  condition: object,
+export async function runIfUnchanged(
+  { database, key, version }: SeenKey,
   calls: readonly Call[],
-  otherwise: string = CHANGED,
-): Promise<Outcome> {
-  return transaction({ if: [{ key: jsonOf(key), ...condition }] }, calls, otherwise);
-}
-
-/** Like {@link runIf}. `fields`: those of `/v1/transaction` other than the commands. */
-export async function transaction(
-  fields: object,
-  calls: readonly Call[],
-  otherwise: string = CHANGED,
-): Promise<Outcome> {
+  mode?: 'atomic',
+): Promise<readonly unknown[]> {
+  if (version === null) throw new ApiError('NOPERM', 'To change a key here, you need KVORUM.VERSION.');
   // oxlint-disable-next-line unicorn/no-thenable -- the field of the API
-  const body = { ...fields, then: calls.map((call) => call.map(jsonOf)) };
-  const outcome = await ask<Outcome & { succeeded: boolean }>('v1/transaction', { body });
-  if (!outcome.succeeded) throw new Error(otherwise);
-  for (const result of outcome.results) {
+  const body = { mode, if: [{ key: jsonOf(key), version }], then: calls.map((call) => call.map(jsonOf)) };
+  const { succeeded, results, versions } = await ask<Outcome>('v1/transaction', { body, database });
+  if (!succeeded) throw new Error(version === 0 ? EXISTS : versions[0] === 0 ? GONE : CHANGED);
+  for (const result of results) {
     const { error } = (result ?? {}) as { error?: { code: string; message: string } };
     if (error !== undefined) throw new ApiError(error.code, error.message);
   }
-  return outcome;
-}
-
-/**
- * Runs the commands in `calls` if the command `read` still returns `seen`, the value that the page has shown.
- * Changes to other elements of the collection do not prevent this.
- */
-export async function runIfStill(
-  key: string,
-  read: Call,
-  seen: string,
-  calls: readonly Call[],
-): Promise<void> {
-  for (let tries = 1; ; tries += 1) {
-    const { results, versions } = await runIf(key, { exists: true }, [read], GONE);
-    if (results[0] === null || cellOf(results[0]) !== seen) throw new Error(CHANGED);
-    try {
-      return void (await runIf(key, { version: versions[0] }, calls));
-    } catch (error) {
-      if (error instanceof ApiError || tries === TRIES_MAX) throw error;
-    }
-  }
+  return results;
 }

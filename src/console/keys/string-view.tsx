@@ -1,24 +1,13 @@
 /** A string, part by part: as text, as indented JSON, or in hexadecimal. */
 import type { VNode } from 'preact';
-import { useContext, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { command, download } from '../base/api.ts';
-import {
-  bytesOf,
-  hexOf,
-  type JsonBytes,
-  jsonOf,
-  percentEncoded,
-  shown,
-  textOf,
-  visible,
-} from '../base/bytes.ts';
+import { bytesOf, hexOf, type JsonBytes, percentEncoded, shown, textOf } from '../base/bytes.ts';
 import { count } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Confirm } from '../parts/dialog.tsx';
 import { Choice, Pending, Problem, usePages } from '../parts/widgets.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
-import { runIf } from './store.ts';
-import type { KeyFacts } from './types.ts';
+import type { KeyFacts, Offer } from './types.ts';
 
 const URL_KEY_BYTES_MAX = 1024;
 const HEX_ROW_BYTES = 16;
@@ -26,37 +15,38 @@ const INDENT_MAX = 20;
 /** The continuation bytes of a UTF-8 character. */
 const CHARACTER_REST = /^[\x80-\xbf]{0,3}/;
 
-export function StringView({ facts, edited }: { facts: KeyFacts; edited: () => void }): VNode {
-  const { key, length } = facts;
-  const confirm = useContext(Confirm);
+export function StringView({ facts, offer }: { facts: KeyFacts; offer: Offer }): VNode {
+  const { key } = facts;
   const [from, pager] = usePages(0);
   const [chosen, choose] = useState('');
   const [error, setError] = useState<Error>();
-  const end = Math.min(length, from + PART_BYTES);
   // Fetch three extra bytes, in case the part ends inside a UTF-8 character.
   const range = ['GETRANGE', key, `${from}`, `${from + PART_BYTES + 2}`];
-  const loaded = useLoad(() => command<JsonBytes>(range).then(bytesOf), [facts, from]);
+  const loaded = useLoad(
+    async () => ({ seen: facts, fetched: bytesOf(await command<JsonBytes>(range)) }),
+    [facts, from],
+  );
   if (loaded.data === undefined) return <Pending of={loaded} />;
-  const bytes = loaded.data.slice(0, PART_BYTES);
+  const { seen, fetched } = loaded.data;
+  const { length } = seen;
+  const end = Math.min(length, from + PART_BYTES);
+  const bytes = fetched.slice(0, PART_BYTES);
   const whole = length <= PART_BYTES;
-  const rest = CHARACTER_REST.exec(loaded.data.slice(PART_BYTES))?.[0] ?? '';
-  const text = textOf((from === 0 ? bytes : bytes.replace(CHARACTER_REST, '')) + rest);
-  const json = whole && text !== null ? indented(text) : null;
-  const forms = text === null ? ['Hex', 'Text'] : [...(json === null ? [] : ['JSON']), 'Text', 'Hex'];
+  const rest = CHARACTER_REST.exec(fetched.slice(PART_BYTES))?.[0] ?? '';
+  const characters = (from === 0 ? bytes : bytes.replace(CHARACTER_REST, '')) + rest;
+  const isText = textOf(characters) !== null;
+  const json = whole && isText ? indented(bytes) : null;
+  const forms = isText ? [...(json === null ? [] : ['JSON']), 'Text', 'Hex'] : ['Hex', 'Text'];
   const form = forms.includes(chosen) ? chosen : (forms[0] ?? '');
-  const readable = form === 'JSON' ? json : text;
+  const readable = (form === 'JSON' ? json : null) ?? (isText ? characters : bytes);
   const fitsUrl = key.length <= URL_KEY_BYTES_MAX && !/^\.{0,2}$/.test(key);
   const edit = (): void =>
-    confirm({
+    offer(seen, {
       title: 'Edit the value',
       body: <BytesField name="Value" bytes={bytes} />,
       verb: 'Save',
-      async act(values) {
-        await runIf(key, { value: jsonOf(bytes) }, [
-          ['SET', key, bytesIn(values, 'Value'), 'KEEPTTL'],
-        ]).finally(edited);
-        return 'The value is saved.';
-      },
+      calls: (values) => [['SET', key, bytesIn(values, 'Value'), 'KEEPTTL']],
+      done: 'The value is saved.',
     });
   return (
     <>
@@ -81,11 +71,7 @@ export function StringView({ facts, edited }: { facts: KeyFacts; edited: () => v
         </p>
       )}
       <pre class={`data value ${form.toLowerCase()}`} role="group" aria-label="Content" tabIndex={0}>
-        {form === 'Hex'
-          ? hexDump(bytes, from)
-          : readable === null
-            ? shown(bytes, PART_BYTES)
-            : visible(readable, true)}
+        {form === 'Hex' ? hexDump(bytes, from) : shown(readable, Infinity, true)}
       </pre>
       {pager(end < length ? end : null)}
     </>
@@ -93,7 +79,7 @@ export function StringView({ facts, edited }: { facts: KeyFacts; edited: () => v
 }
 
 /** Indents JSON token by token: parsing and printing it would round long numbers. `null` for other text. */
-function indented(text: string): string | null {
+export function indented(text: string): string | null {
   try {
     if (typeof JSON.parse(text) !== 'object') return null;
   } catch {

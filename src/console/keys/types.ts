@@ -2,15 +2,22 @@
 import { command } from '../base/api.ts';
 import { bytesOf, type JsonBytes } from '../base/bytes.ts';
 import { preciseTime } from '../base/format.ts';
+import type { DialogOptions, FormValues } from '../parts/dialog.tsx';
 
 const TIME_MS_MIN = Date.UTC(2000, 0);
 
 export type Call = readonly string[];
-/** The cells of one element. */
+/** The cells of one element. An entry of a stream has its id, and then each field and value. */
 export type Row = readonly string[];
 
-export interface KeyFacts {
+export interface SeenKey {
+  readonly database: number;
   readonly key: string;
+  /** Read before anything else that is shown. 0 if the key is missing; `null` if the user may not ask. */
+  readonly version: number | null;
+}
+
+export interface KeyFacts extends SeenKey {
   readonly type: string;
   /** The number of elements, or for a string the number of bytes. */
   readonly length: number;
@@ -20,6 +27,17 @@ export interface KeyFacts {
   /** `null` if the key has none, or the user may not ask. */
   readonly lease: number | null;
 }
+
+export interface Change extends Omit<DialogOptions, 'act'> {
+  readonly calls: (values: FormValues) => readonly Call[];
+  /** The message after a success. */
+  readonly done: string;
+  /** The error if the first command replies 0. */
+  readonly ifZero?: string;
+}
+
+/** Opens the dialog for a change. `seen`: the facts with which the data on the screen was loaded. */
+export type Offer = (seen: SeenKey, change: Change) => void;
 
 export interface Page {
   readonly rows: readonly Row[];
@@ -40,16 +58,15 @@ export interface CollectionType extends ValueType {
   readonly orders?: readonly [string, string];
   /** Reads one page of elements. `cursor` is "0" for the first page. */
   readonly page: (key: string, cursor: string, count: number, reversed: boolean) => Promise<Page>;
+  /** What `find` looks for, in words. */
+  readonly foundBy: string;
+  /** Returns more than `count` rows if there may be further ones. */
+  readonly find: (key: string, text: string, count: number) => Promise<readonly Row[]>;
   /** Returns a remark to show below the first cell of a row. */
   readonly remark?: (name: string) => string;
   readonly remove: (key: string, name: string) => readonly Call[];
-  /**
-   * For types whose second column is editable: reads and writes that cell, identified by the first column.
-   */
-  readonly cell?: {
-    readonly read: string;
-    readonly write: (key: string, name: string, value: string) => Call;
-  };
+  /** For types whose second column is editable: writes that cell, identified by the first column. */
+  readonly write?: (key: string, name: string, value: string) => Call;
 }
 
 export const DOCUMENT = 'ReJSON-RL';
@@ -87,7 +104,9 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     page: scanned('HSCAN', 2),
     add: (key, fields) => ['HSETNX', key, ...fields],
     remove: (key, field) => [['HDEL', key, field]],
-    cell: { read: 'HGET', write: (key, ...pair) => ['HSETEX', key, 'KEEPTTL', 'FIELDS', '1', ...pair] },
+    write: (key, ...pair) => ['HSETEX', key, 'KEEPTTL', 'FIELDS', '1', ...pair],
+    foundBy: 'field',
+    find: (key, field) => rowAt('HGET', key, field),
   },
   list: {
     length: 'LLEN',
@@ -111,7 +130,13 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
         ['LREM', key, '1', mark],
       ];
     },
-    cell: { read: 'LINDEX', write: (...args) => ['LSET', ...args] },
+    write: (...args) => ['LSET', ...args],
+    foundBy: 'index or value',
+    async find(key, text, count) {
+      const atIndex = /^(0|[1-9]\d{0,14})$/.test(text) ? await rowAt('LINDEX', key, text) : [];
+      const indexes = await command<number[]>(['LPOS', key, text, 'COUNT', `${count + 1}`]);
+      return [...atIndex, ...indexes.map((index) => [`${index}`, text]).filter(([index]) => index !== text)];
+    },
   },
   set: {
     length: 'SCARD',
@@ -120,6 +145,8 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     page: scanned('SSCAN', 1),
     add: (key, fields) => ['SADD', key, ...fields],
     remove: (key, member) => [['SREM', key, member]],
+    foundBy: 'member',
+    find: async (key, member) => ((await command(['SISMEMBER', key, member])) === 1 ? [[member]] : []),
   },
   zset: {
     length: 'ZCARD',
@@ -144,7 +171,9 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     },
     add: (key, fields) => ['ZADD', key, 'NX', ...fields.toReversed()],
     remove: (key, member) => [['ZREM', key, member]],
-    cell: { read: 'ZSCORE', write: (key, member, score) => ['ZADD', key, score, member] },
+    write: (key, member, score) => ['ZADD', key, score, member],
+    foundBy: 'member',
+    find: (key, member) => rowAt('ZSCORE', key, member),
   },
   stream: {
     length: 'XLEN',
@@ -156,19 +185,14 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
       const range = reversed
         ? ['XRANGE', key, cursor, '+']
         : ['XREVRANGE', key, cursor === '0' ? '+' : cursor, '-'];
-      const entries = await command<[string, JsonBytes[]][]>([...range, 'COUNT', `${count + 1}`]);
-      const text = (fields: JsonBytes[]): string =>
-        rowsOf(fields, 2)
-          .map((pair) => pair.join(': '))
-          .join(', ');
-      return pageOf(
-        entries.map(([id, fields]) => [id, text(fields)]),
-        count,
-        entries[count]?.[0] ?? '',
-      );
+      const rows = await entriesOf(range, count + 1);
+      return pageOf(rows, count, rows[count]?.[0] ?? '');
     },
     add: (key, fields) => ['XADD', key, '*', ...fields],
     remove: (key, id) => [['XDEL', key, id]],
+    foundBy: 'ID',
+    find: async (key, id, count) =>
+      /^\d+(-\d+)?$/.test(id) ? entriesOf(['XRANGE', key, id, id], count + 1) : [],
   },
 };
 
@@ -185,6 +209,16 @@ export function cellOf(reply: unknown): string {
 /** Builds a page of at most `count` rows. `rows` has one extra row if another page follows. */
 function pageOf(rows: readonly Row[], count: number, next: string): Page {
   return { rows: rows.slice(0, count), next: rows.length > count ? next : null };
+}
+
+async function rowAt(read: string, key: string, name: string): Promise<Row[]> {
+  const value = await command([read, key, name]);
+  return value === null ? [] : [[name, cellOf(value)]];
+}
+
+async function entriesOf(range: Call, count: number): Promise<Row[]> {
+  const entries = await command<[string, JsonBytes[]][]>([...range, 'COUNT', `${count}`]);
+  return entries.map(([id, fields]) => [id, ...fields.map(bytesOf)]);
 }
 
 function rowsOf(cells: readonly JsonBytes[], width: number): Row[] {

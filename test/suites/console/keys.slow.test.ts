@@ -44,6 +44,7 @@ test('the tree counts, filters and pages its folders, and follows changes', asyn
     'Previous Page 2',
     'top',
   ]);
+  await page.getByLabel('Glob').check();
   await page.getByLabel('Prefix or pattern').fill('*[a]*');
   await expectRows(page, ['svc/ 1 key', 'user: 1 key']);
   await page.getByLabel('Layout').selectOption('Flat list');

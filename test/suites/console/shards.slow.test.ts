@@ -47,13 +47,16 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   await page.getByText('{b}stays').click();
   await waitForText(page, 'near');
   await waitForText(page, /^302 keys$/);
+  await page.getByLabel('Glob').check();
   await page.getByLabel('Prefix or pattern').fill('{[ac]}*');
+  await waitForText(page, '301 matching keys');
   await click(page, 'Delete matching keys');
   await waitForText(page, '301 keys will be deleted');
   await confirm(page, { 'Type the number': '301' });
   expect(await send(s2, 'KEYS', '*')).toEqual(['{b}stays']);
 
   await send(s2, 'PEXPIREAT', '{b}stays', '9000000000000');
+  await waitForText(page, /^in [\d,]+ d$/);
   for (const name of ['{a}renamed', '{b}stays']) {
     await click(page, 'Rename');
     await confirm(page, { Name: name });

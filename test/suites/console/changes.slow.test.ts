@@ -1,0 +1,188 @@
+/** A change applies to the key and the version that the user saw. */
+import type { Page } from 'playwright-core';
+import { beforeAll, beforeEach, expect, test } from 'vitest';
+import type { NodeProcess } from '../../support/nodes/cluster.ts';
+import { suiteCluster } from '../../support/resources.ts';
+import { click, confirm, expectAccessible, go, rowsOf, send, visit, waitForText } from './browser.ts';
+
+const cluster = suiteCluster(1);
+let node: NodeProcess;
+
+beforeAll(async () => {
+  node = await cluster.leader();
+});
+
+beforeEach(async () => void (await send(node, 'FLUSHALL')));
+
+const focused = (page: Page) => page.evaluate('document.activeElement.tagName');
+
+test.each([
+  ['Set TTL', 'SET k old EX 100', 'SET k permanent', {}],
+  ['Delete', 'SET k old', 'SET k new', {}],
+  ['Rename', 'SET k old', 'SET k new', { Name: 'other' }],
+  ['Edit', 'SET k same EX 100', 'SET k same', { Value: 'mine' }],
+  ['Edit 0', 'RPUSH k retry retry done', 'LPUSH k retry', { Value: 'skip' }],
+  ['Remove 0', 'RPUSH k retry retry done', 'LPUSH k retry', {}],
+  ['Remove a', 'SADD k a', 'SADD k b', {}],
+  ['Add element', 'HSET k a 1', 'HSET k b 2', { Field: 'c' }],
+])(
+  '%s after "%s" names its key, and does not apply after "%s"',
+  async (button, before, meanwhile, fields) => {
+    await send(node, ...before.split(' '));
+    const page = await visit(node, '#keys?key=k');
+    await click(page.getByRole('region', { name: 'Open key' }), button);
+    await send(node, ...meanwhile.split(' '));
+    const version = await send(node, 'KVORUM.VERSION', 'k');
+    // The page behind the dialog catches up after the first attempt, which must not affect the second.
+    for (const _attempt of [1, 2]) await confirm(page, fields, 'Another client');
+    expect(await send(node, 'KVORUM.VERSION', 'k')).toEqual(version);
+    await waitForText(page.getByRole('dialog'), 'k in database 0');
+  },
+);
+
+test('an edit is conditional on the value on the screen, while a newer one is still loading', async () => {
+  await send(node, 'SET', 'k', 'old');
+  const page = await visit(node, '#keys?key=k');
+  await waitForText(page, /^old$/);
+  const { promise: isLoading, resolve } = Promise.withResolvers<void>();
+  await page.route(/v1\/command/, (route) =>
+    route.request().postData()?.includes('GETRANGE') ? resolve() : route.continue(),
+  );
+  await send(node, 'SET', 'k', 'theirs');
+  await isLoading;
+  await click(page, 'Edit');
+  await confirm(page, { Value: 'old, edited' }, 'Another client');
+});
+
+test("a user's changes do not conflict with each other, even if the page is not live", async () => {
+  await send(node, 'RPUSH', 'k', 'a');
+  const page = await visit(node, '#keys?key=k');
+  await page.getByLabel('Live').uncheck();
+  for (const Value of ['b', 'c', 'd']) {
+    await click(page, 'Add element');
+    await confirm(page, { Value });
+  }
+  expect(await send(node, 'LRANGE', 'k', 0, -1)).toEqual(['a', 'b', 'c', 'd']);
+});
+
+test('a dialog closes when the user goes back', async () => {
+  await send(node, 'MSET', 'a', '1', 'b', '2');
+  const page = await visit(node, '#keys?key=a');
+  await go(page, 'b');
+  await waitForText(page.getByRole('group', { name: 'Content' }), '2');
+  await click(page, 'Edit');
+  await expectAccessible(page);
+  await page.goBack();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await go(page, 'Overview');
+  await click(page, 'Add a node');
+  await page.goBack();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+});
+
+test('a key needs a name, and a delayed search does not close its dialog', async () => {
+  await send(node, 'SET', 'k', 'v');
+  const page = await visit(node, '#keys?key=k');
+  await page.getByLabel('Prefix or pattern').fill('k');
+  await click(page, 'New key');
+  await waitForText(page, '1 matching key');
+  await confirm(page, { Value: 'v' }, 'Enter a name');
+  await click(page, 'Cancel');
+  await click(page, 'Rename');
+  await confirm(page, { Name: '' }, 'Enter a name');
+  expect(await send(node, 'KEYS', '*')).toEqual(['k']);
+});
+
+test('the question for FLUSHDB names the database', async () => {
+  const page = await visit(node, '#command?db=3');
+  await page.getByRole('textbox').pressSequentially('flushdb\n');
+  await waitForText(page.getByRole('dialog'), 'Delete all keys of database 3?');
+});
+
+test('brackets in a search are literal, unless it is a glob', async () => {
+  await send(node, 'MSET', 'cache[1]:a', 'v', 'cache[1]:b', 'v', 'cache1:a', 'v');
+  const page = await visit(node, '#keys?by=&match=cache[1]:');
+  const names = async () => (await rowsOf(page, 'Keys')).map((row) => row.split(' ')[0]);
+  await expect.poll(names).toEqual(['cache[1]:a', 'cache[1]:b']);
+  await page.getByLabel('Prefix or pattern').fill('cache[1]:*a');
+  await expect.poll(names).toEqual(['cache[1]:a']);
+  await page.getByLabel('Glob').check();
+  await expect.poll(names).toEqual(['cache1:a']);
+  await page.getByLabel('Glob').uncheck();
+  await expect.poll(names).toEqual(['cache[1]:a']);
+  await click(page, 'Delete matching keys');
+  await waitForText(page, '1 key will be deleted');
+  await confirm(page);
+  expect(await send(node, 'MGET', 'cache[1]:a', 'cache[1]:b', 'cache1:a')).toEqual([null, 'v', 'v']);
+});
+
+test('a document is measured without its indentation, and a longer one says why it has no editor', async () => {
+  const documentOf = (length: number) => JSON.stringify(Array.from({ length }, () => ({ a: [1] })));
+  await send(node, 'JSON.SET', 'short', '$', documentOf(3600));
+  await send(node, 'JSON.SET', 'long', '$', JSON.stringify(['x'.repeat(70_000)]));
+  const page = await visit(node, '#keys?key=short');
+  await click(page, 'Edit');
+  await confirm(page);
+  expect(await send(node, 'JSON.GET', 'short')).toBe(documentOf(3600));
+  await go(page, 'long');
+  await waitForText(page, 'too long to be edited');
+});
+
+test.each([
+  ['HSET', (at: number) => [`e${at}`, at], 'e4321', 'e4321 4321'],
+  ['SADD', (at: number) => [`e${at}`], 'e4321', 'e4321'],
+  ['ZADD', (at: number) => [at, `e${at}`], 'e4321', 'e4321 4321'],
+  ['RPUSH', (at: number) => [`e${at}`], 'e4321', '4321 e4321'],
+  ['RPUSH', (at: number) => [`e${at}`], '4321', '4321 e4321'],
+  ['XADD', (at: number) => (at === 0 ? ['5-1', 'f', 'v'] : []), '5-1', '5-1 f: v'],
+])('an element from %s can be looked up and removed (%#)', async (command, argsOf, sought, row) => {
+  await send(node, command, 'k', ...Array.from({ length: 5000 }, (_, at) => argsOf(at)).flat());
+  const page = await visit(node, '#keys?key=k');
+  await page.getByLabel('Find an element').fill('missing');
+  await waitForText(page, 'No element has this');
+  await page.getByLabel('Find an element').fill(sought);
+  await expect.poll(() => rowsOf(page, 'Elements')).toEqual([expect.stringMatching(`^${row} `)]);
+  await page.getByRole('button', { name: 'Remove' }).click();
+  await confirm(page);
+  await expect.poll(() => rowsOf(page, 'Elements')).not.toContainEqual(expect.stringMatching(`^${row} `));
+});
+
+test('the focus stays on the page after an element, a key or a folder is deleted', async () => {
+  await send(node, 'SADD', 'k', 'a', 'b');
+  await send(node, 'SET', 'folder:1', 'v');
+  const page = await visit(node, '#keys');
+  await go(page, 'k');
+  for (const [button, gone] of [
+    ['Remove a', 'a'],
+    ['Delete', 'k'],
+    ['Delete folder:', 'folder:'],
+  ] as const) {
+    await click(page, button);
+    if (gone === 'folder:') await waitForText(page, 'will be deleted');
+    await confirm(page);
+    await expect.poll(() => page.getByText(gone, { exact: true }).count()).toBe(0);
+    expect(await focused(page)).toBe('SECTION');
+  }
+});
+
+test('the arrow keys go through the list of databases', async () => {
+  const page = await visit(node, '#command');
+  await page.getByRole('textbox').waitFor();
+  await page.getByLabel('Database').focus();
+  for (const database of [1, 2]) {
+    const loaded = page.waitForResponse(/console\/commands/);
+    await page.keyboard.press('ArrowDown');
+    await loaded;
+    await page.getByRole('textbox').waitFor();
+    expect([page.url().split('#')[1], await focused(page)]).toEqual([`command?db=${database}`, 'SELECT']);
+  }
+});
+
+test('Largest keys has its open key in the URL', async () => {
+  await send(node, 'SET', 'k', 'the value');
+  const page = await visit(node, '#largest');
+  await click(page, 'k');
+  await waitForText(page, 'the value');
+  await page.reload();
+  await waitForText(page, 'the value');
+});
