@@ -76,11 +76,13 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   await go(page, 'Locks and leases');
   for (const text of ['{a}lock', '{b}lock', 'of 10 min']) await waitForText(page, text);
 
+  // The keys of the migration are deleted, so it ends after its current pause.
+  await until('the migration to end', async () => (await sharded.lastMove())?.phase === 'done');
   await sharded.shards.get('main')!.kill(main);
   await go(page, 'Shards');
   await waitForText(card, 'unreachable');
-  await waitForText(page, '8,192 slots unavailable');
-  await page.getByRole('img', { name: 'Unavailable: 0-8191' }).waitFor();
+  await waitForText(page, '8,191 slots unavailable');
+  await page.getByRole('img', { name: 'Unavailable: 0-7364, 7366-8191' }).waitFor();
   await expectAccessible(page);
 });
 
