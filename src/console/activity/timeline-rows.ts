@@ -2,7 +2,9 @@
 import type { TimelineEvent, Views } from '../../server/console/views.ts';
 import { duration } from '../base/format.ts';
 
-/** Identical events from different nodes within this time share a row. */
+/**
+ * Identical events from different nodes within this time share a row, as do the start and end of an outage.
+ */
 const MERGE_WINDOW_MS = 2000;
 
 type NodeEvent = Views['timeline']['items'][number];
@@ -12,16 +14,24 @@ export type TimelineRow = TimelineEvent & { readonly nodes: string[] };
 interface Change extends NodeEvent {
   readonly leader: string | null;
   readonly term: number;
+  /**
+   * For a loss: the time until the node knew a leader again, by its own clock; `Infinity` if it still knows
+   * none.
+   */
+  readonly lastedMs: number;
 }
 
 /** Returns the rows, newest first. The events of each node must be in the order in which they happened. */
 export function rowsOf(events: readonly NodeEvent[]): TimelineRow[] {
-  const [changes, others]: [Change[], NodeEvent[]] = [[], []];
-  for (const event of events) {
-    const term = event.kind === 'election' ? fieldOf(event, 'term') : null;
-    if (term === null) others.push(event);
-    else changes.push({ ...event, leader: fieldOf(event, 'leader'), term: Number(term) });
-  }
+  const { changed = [], others = [] } = Object.groupBy(events, (event) =>
+    event.kind === 'election' && fieldOf(event, 'term') !== null ? 'changed' : 'others',
+  );
+  const changes = changed.map((event, at) => ({
+    ...event,
+    leader: fieldOf(event, 'leader'),
+    term: Number(fieldOf(event, 'term')),
+    lastedMs: (changed.slice(at + 1).find(({ node }) => node === event.node)?.at ?? Infinity) - event.at,
+  }));
   const rows: TimelineRow[] = [];
   for (const event of others.sort((one, other) => one.at - other.at)) {
     // The row of the election reports a successful transfer.
@@ -35,7 +45,9 @@ export function rowsOf(events: readonly NodeEvent[]): TimelineRow[] {
   }
   return [
     ...rows,
-    ...Array.from(electionsOf(changes), ([key, group]) => rowOf(group, typeof key === 'number')),
+    ...Array.from(electionsOf(changes), ([key, group]) =>
+      rowsOfOutage(group, typeof key === 'number'),
+    ).flat(),
   ]
     .sort((one, other) => one.at - other.at)
     .reverse();
@@ -69,23 +81,44 @@ function electionsOf(changes: readonly Change[]): Map<number | Change, Change[]>
   return groups;
 }
 
-function rowOf(group: readonly Change[], isElection: boolean): TimelineRow {
+/**
+ * Returns a row for the start of an outage, unless it was brief, and one for its end. Each node has its own
+ * duration, because one that was paused or cut off can't tell whether the others had a leader.
+ */
+function rowsOfOutage(group: readonly Change[], isElection: boolean): TimelineRow[] {
   const losses = group.filter(({ leader }) => leader === null);
   const wins = group.filter(({ leader }) => leader !== null);
   const win = wins.find(({ node, leader }) => node === leader) ?? wins[0];
-  const loss = losses.find(({ node }) => node === win?.node);
+  const long = losses.filter(({ lastedMs }) => win === undefined || lastedMs >= MERGE_WINDOW_MS);
+  const start = long.length === 0 ? [] : [rowOf(long, Math.min(...long.map(({ at }) => at)), 'No leader')];
+  if (win === undefined) return start;
+  const durations = losses
+    .filter(({ lastedMs }) => lastedMs < Infinity)
+    .map(
+      (loss) =>
+        `${duration(Math.max(0, loss.lastedMs) + Number(fieldOf(loss, 'unnoticedMs')))} on ${loss.node}`,
+    );
+  const outcome = isElection ? `${win.leader} leads` : `${win.node} follows ${win.leader} again`;
+  const notes = durations.length === 0 ? [] : [`without a leader for ${durations.join(', ')}`];
+  return [...start, rowOf(group, win.at, `${outcome} in term ${win.term}`, notes)];
+}
+
+function rowOf(
+  changes: readonly Change[],
+  at: number,
+  message: string,
+  notes: readonly string[] = [],
+): TimelineRow {
+  const losses = changes.filter(({ leader }) => leader === null);
   // Nodes report the same cause with different numbers of milliseconds.
   const causes = Map.groupBy(losses.map(causeOf), (cause) => cause.replace(/\d+ ms/, ''));
-  const details = Array.from(causes.values(), ([cause]) => cause);
-  if (win && loss) details.push(`${duration(Math.max(0, win.at - loss.at))} without a leader`);
-  const outcome = isElection ? `${win?.leader} leads` : `${win?.node} follows ${win?.leader} again`;
   return {
-    at: win?.at ?? Math.min(...group.map(({ at }) => at)),
+    at,
     kind: 'election',
     level: 'info',
-    nodes: [...new Set(group.map(({ node }) => node))],
-    message: win === undefined ? 'No leader' : `${outcome} in term ${win.term}`,
-    details: details.join(' · '),
+    nodes: [...new Set(changes.map(({ node }) => node))],
+    message,
+    details: [...Array.from(causes.values(), ([cause]) => cause), ...notes].join(' · '),
   };
 }
 

@@ -167,7 +167,7 @@ export class StatusView {
     const status = this.#statusWithoutAlarms();
     this.#recordResponsive(status.members);
     this.#recordDownShards();
-    this.#alarmLog.update(this.#alarms(status));
+    this.#alarmLog.update(this.#alarms(status), status.role === 'leader');
   }
 
   #recordResponsive(members: readonly MemberStatus[]): void {

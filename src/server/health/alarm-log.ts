@@ -8,6 +8,7 @@ export class AlarmLog {
   readonly #clock: Clock;
   /** The active alarms, keyed by name and member. */
   #raised = new Map<string, { readonly alarm: Alarm; readonly since: number }>();
+  #wasLeader = false;
 
   constructor(logger: Logger, clock: Clock) {
     this.#logger = logger;
@@ -15,7 +16,10 @@ export class AlarmLog {
   }
 
   /** Logs the differences from the alarms of the previous call. */
-  update(alarms: readonly Alarm[]): void {
+  update(alarms: readonly Alarm[], isLeader: boolean = false): void {
+    // Some alarms are raised only by a leader, and end with its leadership although their cause remains.
+    const hasSteppedDown = this.#wasLeader && !isLeader;
+    this.#wasLeader = isLeader;
     const now = this.#clock.monotonic();
     const before = this.#raised;
     this.#raised = new Map(
@@ -28,7 +32,10 @@ export class AlarmLog {
     for (const [key, { alarm, since }] of before) {
       if (this.#raised.has(key)) continue;
       const seconds = Math.round((now - since) / 1000);
-      this.#logger.info(fieldsOf(alarm), `alarm cleared on this node after ${seconds} s: ${alarm.message}`);
+      const what = hasSteppedDown
+        ? `alarm no longer checked after ${seconds} s, because this node has stopped leading`
+        : `alarm cleared on this node after ${seconds} s`;
+      this.#logger.info(fieldsOf(alarm), `${what}: ${alarm.message}`);
     }
   }
 

@@ -306,3 +306,11 @@ test('one line is logged when an alarm is raised and one when it clears', () => 
     { level: 30, member: 'n3' },
   ]);
 });
+
+test('an alarm that ends with the leadership is not logged as cleared', () => {
+  const lines: string[] = [];
+  const log = new AlarmLog(pino({}, { write: (line) => void lines.push(line) }), new ManualClock());
+  log.update(alarmsOf(facts({}, { members: [member('n1'), member('n2', { silentMs: 2000 })] })), true);
+  log.update([], false);
+  expect(lines[1]).toContain('alarm no longer checked after 0 s, because this node has stopped leading: n2');
+});

@@ -17,7 +17,8 @@ const REASONS = [
   'unknown',
 ] as const;
 export type LossReason = (typeof REASONS)[number];
-type Loss = readonly [reason: LossReason, text: string];
+/** `silentMs`: how long the leader had been out of service when this node noticed. */
+type Loss = readonly [reason: LossReason, text: string, silentMs?: number];
 
 /** The most recently logged leader and term. */
 interface Leadership {
@@ -72,11 +73,14 @@ export class LeadershipLog {
     const pausedMs = now - this.#pause.endedAt < options.heartbeatMs ? this.#pause.ms : 0;
     // An election attempt changes only the role and the term.
     if (leader === this.#lastLeader.leader) this.#logger.debug({ role, leader, term }, 'election');
-    else
+    else {
+      const [, , silentMs = 0] = leader === null ? lossOf(this.#lastLeader, event, this.#node, pausedMs) : [];
+      const unnoticedMs = Math.round(Math.max(silentMs, pausedMs));
       this.#logger.info(
-        { role, leader, term },
+        { role, leader, term, ...(leader === null && { unnoticedMs }) },
         leadershipText(this.#lastLeader, event, this.#node, pausedMs),
       );
+    }
     if (leader !== null) this.#leaderlessSince = null;
     else this.#leaderlessSince ??= now;
     this.#count({ leader, term }, event, pausedMs);
@@ -116,6 +120,7 @@ export function leadershipText(before: Leadership, event: Event, node: Node, pau
 function lossOf(before: Leadership, event: Event, node: Node, pausedMs: number): Loss {
   const led = before.leader === node.id;
   const transfer = before.leader !== null && node.unhealthy.has(before.leader) ? 'unfit' : 'handover';
+  const silentMs = node.now - node.leaderContact;
   switch (event.type) {
     case 'peerDown':
       return ['leader_gone', `the process of ${event.peer} is gone`];
@@ -123,14 +128,19 @@ function lossOf(before: Leadership, event: Event, node: Node, pausedMs: number):
       if (pausedMs > 0) return ['paused', `this process was paused for ${Math.round(pausedMs)} ms`];
       return led
         ? stepDownReason(node)
-        : ['leader_silent', `no message from ${before.leader} for ${since(node, node.leaderContact)}`];
+        : [
+            'leader_silent',
+            `no message from ${before.leader} for ${since(node, node.leaderContact)}`,
+            silentMs,
+          ];
     case 'message': {
       const { from, message } = event;
       if (message.type === 'timeoutNow') return [transfer, `${from} transfers leadership to this node`];
       if (message.type === 'voteRequest' && message.transfer)
         return [transfer, `${before.leader} transfers leadership to ${from}`];
-      if (message.type === 'voteRequest') return ['unknown', `${from} asks for votes in term ${node.term}`];
-      if (node.term > before.term) return ['unknown', `${from} is in the later term ${node.term}`];
+      if (message.type === 'voteRequest')
+        return ['unknown', `${from} asks for votes in term ${node.term}`, silentMs];
+      if (node.term > before.term) return ['unknown', `${from} is in the later term ${node.term}`, silentMs];
       break;
     }
     default:
@@ -154,7 +164,11 @@ function stepDownReason(node: Node): Loss {
       `the voters respond to this node, but no majority has acknowledged its entries for ${STALLED_ELECTIONS * options.electionMs} ms: ` +
         'does the network lose large packets (MTU)?',
     ];
-  return ['no_majority', `no majority of the voters has responded to this node for ${options.electionMs} ms`];
+  return [
+    'no_majority',
+    `no majority of the voters has responded to this node for ${options.electionMs} ms`,
+    options.electionMs,
+  ];
 }
 
 function since({ now }: Node, at: number): string {
