@@ -14,6 +14,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from 'pino';
+import { membersOf } from '../../raft/configuration.ts';
 import type { Member, NodeId } from '../../raft/types.ts';
 import { type Guard, REJECTIONS } from '../../transport/identity.ts';
 import type { ClusterView } from '../engine/status-view.ts';
@@ -127,6 +128,10 @@ export class Joining {
     // Such a cluster would add a member that can never talk to it.
     const problem = await releaseProblemAt(via, guard);
     if (problem !== null) throw new RefusedError(`cannot join: ${problem}`);
+    // The operator has usually added a waiting node already. A second request would change nothing, but
+    // would appear in the audit trail with other options than the operator's.
+    const found = this.#options.via === null ? await this.#viewAt(via) : null;
+    if (found !== null && hasCommitted(found.view, self)) return { status: 200, body: found.view };
     return this.#request(via, 'POST', MEMBERS_PATH, {
       ...self,
       learner,
@@ -208,6 +213,12 @@ export class Joining {
     this.#logAt = now + LOG_EVERY_MS;
     this.#options.logger.warn(this.waiting);
   }
+}
+
+/** Whether the view is a leader's, and shows that the node has been added. */
+function hasCommitted({ node, leader, changing, configuration }: ClusterView, self: Member): boolean {
+  const isSelf = ({ id, incarnation }: Member): boolean => id === self.id && incarnation === self.incarnation;
+  return node === leader && !changing && membersOf(configuration).some(isSelf);
 }
 
 const RETRYABLE_CODES: readonly string[] = ['pending', 'unsafe'];
