@@ -1,6 +1,6 @@
 /** The connections to the client ports of all nodes. */
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useContext, useState } from 'preact/hooks';
 import { nodeNameOf } from '../../server/reports/node-name.ts';
 import {
   CLIENT_FILTER_BYTES_MAX,
@@ -12,7 +12,8 @@ import { view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { compact, count, counted, duration, size } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Missing, Pending, Search, Select, Table } from '../parts/widgets.tsx';
+import { Confirm } from '../parts/dialog.tsx';
+import { Empty, Gaps, Pending, Search, Select, Table } from '../parts/widgets.tsx';
 
 const ROWS_MAX = 100;
 const ORDERS: Readonly<Record<ClientOrder, string>> = {
@@ -42,7 +43,7 @@ export function ClientsPage(): VNode {
     [order, text],
     'live',
   );
-  const { items = [], missing } = loaded.data ?? {};
+  const { items = [] } = loaded.data ?? {};
   const matched = items.reduce((sum, report) => sum + report.matched, 0);
   const clients = items
     .flatMap(({ node, clients: ofNode }) => ofNode.map((client) => ({ ...client, node })))
@@ -66,7 +67,7 @@ export function ClientsPage(): VNode {
         />
       </div>
       <Pending of={loaded} />
-      <Missing nodes={missing} />
+      <Gaps of={loaded} />
       {loaded.data && (
         <div class="card stack">
           <p class="muted">
@@ -75,9 +76,9 @@ export function ClientsPage(): VNode {
             {matched > clients.length && ` The first ${clients.length} are shown.`}
           </p>
           {clients.length === 0 ? (
-            <p class="empty">
+            <Empty of={loaded}>
               {text === '' ? 'No client is connected over the Redis protocol.' : 'No client matches.'}
-            </p>
+            </Empty>
           ) : (
             <Table
               name="Clients"
@@ -93,10 +94,11 @@ export function ClientsPage(): VNode {
                 'Commands',
                 'Network',
                 'Last command',
+                'Actions',
               ]}
             >
               {clients.map((client) => (
-                <Client key={`${client.node} ${client.id}`} client={client} />
+                <Client key={`${client.node} ${client.id}`} client={client} changed={loaded.reload} />
               ))}
             </Table>
           )}
@@ -106,8 +108,26 @@ export function ClientsPage(): VNode {
   );
 }
 
-function Client({ client }: { client: ClientView & { node: string } }): VNode {
+function Client({ client, changed }: { client: ClientView & { node: string }; changed: () => void }): VNode {
+  const confirm = useContext(Confirm);
   const { id, address, name, library, node, user, database, ageMs, idleMs, bytes, command, flags } = client;
+  const disconnect = (): void =>
+    confirm({
+      title: `Disconnect client ${id} from ${nodeNameOf(node)}?`,
+      body: (
+        <p>
+          This closes the connection of{' '}
+          <span class="data">{name === '' ? address : `${shown(name)} at ${address}`}</span>, user{' '}
+          <span class="data">{shown(user)}</span>. Most clients reconnect automatically.
+        </p>
+      ),
+      verb: 'Disconnect',
+      danger: true,
+      async act() {
+        const { wasConnected } = await view('disconnect', { node, id }).finally(changed);
+        return wasConnected ? 'The client is disconnected.' : 'The client had disconnected already.';
+      },
+    });
   return (
     <tr>
       <td>
@@ -135,6 +155,11 @@ function Client({ client }: { client: ClientView & { node: string } }): VNode {
               </>
             ),
         )}
+      </td>
+      <td>
+        <button class="link danger" aria-label={`Disconnect ${id}`} onClick={disconnect}>
+          Disconnect
+        </button>
       </td>
     </tr>
   );

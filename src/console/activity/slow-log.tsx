@@ -10,7 +10,7 @@ import { shown, shownArguments } from '../base/bytes.ts';
 import { duration, localTime } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
-import { Bar, Choice, Missing, Pending, Table } from '../parts/widgets.tsx';
+import { Bar, Choice, Empty, Gaps, Pending, Table } from '../parts/widgets.tsx';
 
 const ARGUMENTS_CHARS_MAX = 400;
 
@@ -19,7 +19,7 @@ export function SlowLog(): VNode {
   const confirm = useContext(Confirm);
   const [order, setOrder] = useState('Slowest');
   if (loaded.data === undefined) return <Pending of={loaded} />;
-  const { items, missing, slowerThanMicroseconds } = loaded.data;
+  const { items, slowerThanMicroseconds } = loaded.data;
   const thresholdMs = slowerThanMicroseconds / 1000;
   const by = order === 'Slowest' ? 'microseconds' : 'at';
   const longest = Math.max(1, ...items.map(({ microseconds }) => microseconds));
@@ -63,7 +63,7 @@ export function SlowLog(): VNode {
         <button onClick={change}>Change threshold</button>
       </div>
       <Pending of={loaded} />
-      <Missing nodes={missing} />
+      <Gaps of={loaded} />
       <div class="card">
         <Table name="Slow commands" class="records" columns={['Duration', 'Time', 'Node', 'Command']}>
           {items
@@ -87,7 +87,7 @@ export function SlowLog(): VNode {
               </tr>
             ))}
         </Table>
-        {items.length === 0 && <p class="empty">No command was that slow.</p>}
+        {items.length === 0 && <Empty of={loaded}>No command was that slow.</Empty>}
       </div>
     </>
   );

@@ -6,7 +6,7 @@ import { view } from '../base/api.ts';
 import { visible } from '../base/bytes.ts';
 import { localTime } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Choice, Missing, Pending, Table } from '../parts/widgets.tsx';
+import { Choice, Empty, Gaps, Pending, Table } from '../parts/widgets.tsx';
 import { rowsOf } from './timeline-rows.ts';
 
 const KINDS: Readonly<Record<TimelineEvent['kind'], string>> = {
@@ -35,7 +35,7 @@ export function Timeline(): VNode {
         choose={setWanted}
       />
       <Pending of={loaded} />
-      <Missing nodes={loaded.data?.missing} />
+      <Gaps of={loaded} />
       {loaded.data && (
         <div class="card">
           <Table name="Events" class="records" columns={['Time', 'Kind', 'Nodes', 'What happened']}>
@@ -55,7 +55,7 @@ export function Timeline(): VNode {
               </tr>
             ))}
           </Table>
-          {rows.length === 0 && <p class="empty">No such event since the nodes started.</p>}
+          {rows.length === 0 && <Empty of={loaded}>No such event since the nodes started.</Empty>}
         </div>
       )}
     </>

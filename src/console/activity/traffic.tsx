@@ -7,20 +7,20 @@ import { rate, size } from '../base/format.ts';
 import { linkTo } from '../base/route.ts';
 import { useLoad } from '../base/use-load.ts';
 import { KeyName } from '../keys/key-name.tsx';
-import { Missing, Pending, ShareCell, Table } from '../parts/widgets.tsx';
+import { Empty, Gaps, Pending, ShareCell, Table } from '../parts/widgets.tsx';
 
 const ROWS_MAX = 20;
 
 export function TrafficPage(): VNode {
   return (
     <Sampled name="traffic">
-      {({ clients, commands, total, replies }) => (
+      {({ clients, commands, total, replies }, empty) => (
         <>
-          <Rates of="Client" rows={clients} total={total}>
+          <Rates of="Client" rows={clients} total={total} empty={empty}>
             {(client) => <Client {...client} />}
           </Rates>
           {replies.length > 0 && <Replies rows={replies} />}
-          <Rates of="Command" rows={commands} total={total}>
+          <Rates of="Command" rows={commands} total={total} empty={empty}>
             {(command) => <code>{command}</code>}
           </Rates>
         </>
@@ -32,8 +32,8 @@ export function TrafficPage(): VNode {
 export function HotKeysPage(): VNode {
   return (
     <Sampled name="hotkeys">
-      {({ keys, total }) => (
-        <Rates of="Key" rows={keys} total={total}>
+      {({ keys, total }, empty) => (
+        <Rates of="Key" rows={keys} total={total} empty={empty}>
           {({ key, database }) => (
             <>
               <a class="data" href={linkTo('keys', { db: `${database}`, key })}>
@@ -84,16 +84,16 @@ function Sampled({
   children,
 }: {
   name: 'traffic' | 'hotkeys';
-  children: (traffic: Traffic) => VNode;
+  children: (traffic: Traffic, empty: VNode) => VNode;
 }): VNode {
   const loaded = useLoad(() => view(name), [name], 'live');
   const { data } = loaded;
   return (
     <>
       <Pending of={loaded} />
-      <Missing nodes={data?.missing} />
+      <Gaps of={loaded} />
       {data && <p class="muted">Commands on all nodes, sampled for one second: {rate(data.total)}.</p>}
-      {data && children(data)}
+      {data && children(data, <Empty of={loaded}>Nothing in this sample.</Empty>)}
     </>
   );
 }
@@ -102,6 +102,7 @@ function Rates<Item>(props: {
   of: string;
   rows: readonly { id: string; item: Item; count: number; bytes: number }[];
   total: number;
+  empty: VNode;
   children: (item: Item) => ComponentChildren;
 }): VNode {
   const title = `By ${props.of.toLowerCase()}`;
@@ -109,7 +110,7 @@ function Rates<Item>(props: {
     <section class="card">
       <h2>{title}</h2>
       {props.rows.length === 0 ? (
-        <p class="empty">Nothing in this sample.</p>
+        props.empty
       ) : (
         <Table name={title} class="labelled ranking" columns={[props.of, 'Commands', 'Received', 'Share']}>
           {props.rows.slice(0, ROWS_MAX).map(({ id, item, count, bytes }) => (

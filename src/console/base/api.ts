@@ -28,6 +28,17 @@ export class ApiError extends Error {
   }
 }
 
+class NoResponse extends ApiError {}
+
+/** For requests that change nothing: a missing response leaves no doubt about their outcome. */
+export function readOnly<Result>(request: Promise<Result>): Promise<Result> {
+  return request.catch((error: unknown) => {
+    throw error instanceof NoResponse
+      ? new ApiError(error.code, `No response from ${location.host}.`)
+      : error;
+  });
+}
+
 export interface RequestOptions {
   readonly method?: 'GET' | 'POST' | 'DELETE';
   readonly body?: unknown;
@@ -41,7 +52,7 @@ export interface RequestOptions {
 
 export async function signIn(user: string, password: string): Promise<void> {
   const authorization = `Basic ${btoa(bytesOf(`${user}:${password}`))}`;
-  await ask('v1/console/session', { body: {}, authorization });
+  await readOnly(ask('v1/console/session', { body: {}, authorization }));
   sessionStorage.setItem(CREDENTIALS, authorization);
   login.dispatchEvent(new Event('change'));
 }
@@ -78,7 +89,7 @@ export async function send(path: string, sending: RequestOptions = {}): Promise<
   const response = await fetch(path + db, { ...options, cache: 'no-store' }).catch(() => null);
   clearTimeout(timer);
   if (response === null)
-    throw new ApiError(
+    throw new NoResponse(
       'UNKNOWN',
       `No response from ${location.host}. If you sent a change, it may have been applied.`,
     );
@@ -104,7 +115,8 @@ export function view<Name extends keyof Views>(
   body: object = {},
   database: number = selected.database,
 ): Promise<Views[Name]> {
-  return ask(`v1/console/${name}`, { body, database });
+  const request = ask<Views[Name]>(`v1/console/${name}`, { body, database });
+  return name === 'delete' || name === 'disconnect' ? request : readOnly(request);
 }
 
 /** Runs a command and resolves to its reply. `args` are byte strings: one character per byte. */
@@ -114,7 +126,7 @@ export async function command<Result>(args: readonly string[]): Promise<Result> 
 
 /** Makes the browser save the response to a `GET` as a file. Returns the file's name and size. */
 export async function download(path: string, sending?: RequestOptions): Promise<string> {
-  const response = await send(path, sending);
+  const response = await readOnly(send(path, sending));
   const name = /filename="(.+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'value.bin';
   const blob = new Blob([await response.blob()], { type: 'application/octet-stream' });
   const href = URL.createObjectURL(blob);

@@ -1,23 +1,47 @@
-/** Loads the data of a component, and keeps it up to date. */
+/**
+ * Loads the data of a component, and keeps it up to date. This is the one place that decides whether data may
+ * still be shown, and whether it is current. `Pending`, `Gaps` and `Empty` in `widgets.tsx` tell the user.
+ */
 import { createContext, type Context } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
-import { ApiError } from './api.ts';
+import { ApiError, readOnly } from './api.ts';
 
 const REFRESH_MS = 2000;
+const MISSED_POLLS = 2;
+/** Added to the missed polls, because a node that works may wait for another shard as long as they take. */
+const GRACE_MS = 1000;
 
 /** Whether pages refresh automatically. Users can turn this off to read at their own pace. */
 export const Live: Context<boolean> = createContext(true);
 
+/** Live data could not be refreshed. */
+export class OutOfDate extends Error {
+  readonly loadedAt: number;
+
+  constructor(cause: Error, loadedAt: number) {
+    super(cause.message, { cause });
+    this.loadedAt = loadedAt;
+  }
+}
+
 export interface Loaded<Data> {
-  /** The last data that was loaded, even if a later attempt has failed. */
+  /** The last data that was loaded. It outlasts an error, unless the node refuses to show it any longer. */
   readonly data?: Data;
   readonly error?: Error;
   readonly reload: () => void;
 }
 
+type State<Data> = Omit<Loaded<Data>, 'reload'> & { readonly loadedAt?: number };
+
+/** Whether the user lacks a permission, or the node has left its cluster. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof ApiError && (error.code === 'NOPERM' || error.code === 'removed');
+}
+
 /**
- * Loads when `inputs` change, and aborts the signal of the previous load. `live`: also polls while the tab is
- * visible, one request at a time. `pauseMs` can lengthen the pause after a load.
+ * Loads when `inputs` change, and aborts the signal of the previous load. `load` must change nothing. `live`:
+ * also polls while the tab is visible, one request at a time, and reports an error after two missed polls.
+ * `pauseMs` lengthens the time between the polls of a load that may be slow.
  */
 export function useLoad<Data>(
   load: (signal: AbortSignal) => Promise<Data>,
@@ -25,28 +49,49 @@ export function useLoad<Data>(
   mode?: 'live',
   pauseMs?: (data: Data) => number,
 ): Loaded<Data> {
-  const [state, setState] = useState<Omit<Loaded<Data>, 'reload'>>({});
+  const [state, setState] = useState<State<Data>>({});
   const [round, setRound] = useState(0);
   const repeats = useContext(Live) && mode === 'live';
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
-    const again = (ms: number): void => {
-      if (!signal.aborted && repeats)
-        setTimeout(() => (document.hidden || signal.aborted ? again(REFRESH_MS) : void run()), ms);
+    const update = (change: (before: State<Data>) => State<Data>): void => {
+      if (!signal.aborted) setState(change);
     };
-    const run = async (): Promise<void> => {
+    const fail = (error: Error, { data, loadedAt }: State<Data>): State<Data> =>
+      data === undefined || loadedAt === undefined || isRefusal(error)
+        ? { error }
+        : { data, loadedAt, error: mode === 'live' ? new OutOfDate(error, loadedAt) : error };
+    const late = (): void =>
+      update((before) =>
+        before.error ? before : fail(new Error(`No response from ${location.host} yet.`), before),
+      );
+    const again = (everyMs: number, inMs = everyMs): void => {
+      if (!signal.aborted && repeats)
+        setTimeout(
+          () => (document.hidden || signal.aborted ? again(everyMs, REFRESH_MS) : void run(everyMs)),
+          inMs,
+        );
+    };
+    const intervalAfter = (data: Data): number => Math.max(REFRESH_MS, pauseMs?.(data) ?? 0);
+    /** `everyMs` is `null` if it is not known how long the load may take. */
+    const run = async (everyMs: number | null): Promise<void> => {
+      const timer = everyMs === null ? undefined : setTimeout(late, MISSED_POLLS * everyMs + GRACE_MS);
       try {
-        const data = await load(signal);
-        if (!signal.aborted) setState({ data });
-        again(Math.max(REFRESH_MS, pauseMs?.(data) ?? 0));
+        const data = await readOnly(load(signal));
+        update(() => ({ data, loadedAt: Date.now() }));
+        again(intervalAfter(data));
       } catch (error) {
-        if (!signal.aborted) setState((before) => ({ ...before, error: error as Error }));
-        // Stop polling when permission is denied: retries would only fill the ACL log.
-        if (!(error instanceof ApiError && error.code === 'NOPERM')) again(REFRESH_MS);
+        update((before) => fail(error as Error, before));
+        // After a denial, retries would only fill the ACL log.
+        if (!isRefusal(error)) again(REFRESH_MS);
+      } finally {
+        clearTimeout(timer);
       }
     };
-    void run();
+    if (mode !== 'live') void run(null);
+    else if (state.data !== undefined) void run(intervalAfter(state.data));
+    else void run(pauseMs === undefined ? REFRESH_MS : null);
     return () => controller.abort();
   }, [...inputs, round, repeats]);
   return { ...state, reload: () => setRound((before) => before + 1) };

@@ -2,6 +2,7 @@
 import { useContext } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
 import { ApiError, ask, download, type RequestOptions } from '../base/api.ts';
+import { bytesOf } from '../base/bytes.ts';
 import { type FormValues, Confirm, type DialogOptions } from '../parts/dialog.tsx';
 
 const MEMBERS = 'v1/cluster/members';
@@ -9,7 +10,7 @@ const NEWCOMER = 'v1/console/newcomer';
 
 export interface Actions {
   /** Transfers leadership. If `to` is `null`, the leader chooses its successor. */
-  readonly transferLeadership: (to: string | null) => void;
+  readonly transferLeadership: (from: string, to: string | null) => void;
   readonly add: () => void;
   readonly promote: (id: string) => void;
   readonly remove: (id: string) => void;
@@ -38,7 +39,8 @@ export function useActions({ hasSecret, shard }: Session, changed: () => void): 
       ),
       async act(values) {
         try {
-          return await act(hasSecret ? { authorization: `Bearer ${values('secret')}` } : {}, values);
+          // A browser sends only bytes in a header.
+          return await act(hasSecret ? { authorization: `Bearer ${bytesOf(values('secret'))}` } : {}, values);
         } catch (error) {
           const wrong = hasSecret && error instanceof ApiError && error.code === 'secret';
           throw wrong ? new Error('This is not the --cluster-secret of the node.') : error;
@@ -48,7 +50,7 @@ export function useActions({ hasSecret, shard }: Session, changed: () => void): 
       },
     });
   return {
-    transferLeadership: (to) => offer(transferLeadership(to)),
+    transferLeadership: (from, to) => offer(transferLeadership(from, to)),
     add: () => offer(add()),
     promote: (id) => offer(promote(id)),
     remove: (id) => offer(remove(id)),
@@ -56,8 +58,8 @@ export function useActions({ hasSecret, shard }: Session, changed: () => void): 
   };
 }
 
-const transferLeadership = (to: string | null): Action => ({
-  title: `Transfer leadership to ${to ?? 'another node'}?`,
+const transferLeadership = (from: string, to: string | null): Action => ({
+  title: `Transfer leadership from ${from} to ${to ?? 'another node'}?`,
   body: <p>Writes pause briefly, and clients are redirected to the new leader.</p>,
   verb: 'Transfer',
   async act(secret) {
@@ -129,9 +131,12 @@ const backUp = (shard: string | null): Action => ({
   body: (
     <p>
       The file holds a point-in-time copy of all data and the hashes of all passwords, unencrypted. For
-      gigabytes use <code>kvorum backup</code>.
+      gigabytes{shard !== null && ', or for all shards,'} use <code>kvorum backup</code>.
     </p>
   ),
   verb: 'Download',
-  act: async (secret) => `Downloaded ${await download('v1/snapshot', secret)}.`,
+  async act(secret) {
+    const query = shard === null ? '' : `?shard=${encodeURIComponent(shard)}`;
+    return `Downloaded ${await download(`v1/snapshot${query}`, secret)}.`;
+  },
 });

@@ -56,9 +56,11 @@ export function Member({
       {problem !== null && <p class="muted">{problem}</p>}
       {cluster.members.length > 1 && (
         <div class="row actions">
-          {leads && <button onClick={() => actions.transferLeadership(null)}>Step down</button>}
+          {leads && <button onClick={() => actions.transferLeadership(id, null)}>Step down</button>}
           {!leads && voter && report !== null && (
-            <button onClick={() => actions.transferLeadership(id)}>Make leader</button>
+            <button onClick={() => actions.transferLeadership(cluster.leader ?? 'the leader', id)}>
+              Make leader
+            </button>
           )}
           {!voter && <button onClick={() => actions.promote(id)}>Promote</button>}
           <button class="danger" onClick={() => actions.remove(id)}>

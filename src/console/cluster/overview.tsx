@@ -4,7 +4,7 @@ import type { AlarmView, Overview, Session } from '../../server/console/views.ts
 import { view } from '../base/api.ts';
 import { count, duration, rate, size } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Fact, Pending } from '../parts/widgets.tsx';
+import { Fact, Pending, Problem } from '../parts/widgets.tsx';
 import { useActions } from './actions.tsx';
 import { Chart } from './chart.tsx';
 import { lags, Member } from './member.tsx';
@@ -25,20 +25,17 @@ export function OverviewPage({ session }: { session: Session }): VNode {
   const latest = usages.flatMap(({ samples }) => samples.slice(-1));
   return (
     <>
-      {error !== undefined && (
-        <p class="notice error" role="alert">
-          {named(session.node, members)} is not returning an overview; the figures below are stale.
-          {members.map(
-            ({ id, url }) =>
-              id !== session.node && (
-                <>
-                  {' '}
-                  <a href={url}>Open {named(id, members)}</a>
-                </>
-              ),
-          )}
-        </p>
-      )}
+      <Problem error={error}>
+        {members.map(
+          ({ id, url }) =>
+            id !== session.node && (
+              <>
+                {' '}
+                <a href={url}>Open {named(id, members)}</a>
+              </>
+            ),
+        )}
+      </Problem>
       <section class="card summary" aria-label="Summary">
         <div>
           <p class={`verdict ${tone}`} aria-live="polite">

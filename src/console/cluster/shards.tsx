@@ -5,7 +5,7 @@ import type { Session, ShardsView, ShardView } from '../../server/console/views.
 import { view } from '../base/api.ts';
 import { count, counted, duration, localTime, rate, size, slotRanges } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Bar, Fact, Pending, Table } from '../parts/widgets.tsx';
+import { Bar, Empty, Fact, Gaps, Pending, Table } from '../parts/widgets.tsx';
 import type { MoveStatus } from '../../server/shards/admin/status-types.ts';
 import { SlotMap, SLOTS } from './slot-map.tsx';
 import { Transactions } from './transactions.tsx';
@@ -37,6 +37,7 @@ export function ShardsPage({ session }: { session: Session }): VNode {
       <h2>Transactions across shards</h2>
       <Transactions summary={loaded.data} />
       <h2>Migrations</h2>
+      <Gaps of={loaded} />
       <div class="card">
         <Table name="Migrations" class="records" columns={['State', 'Time', 'From', 'To', 'Slots']}>
           {[...open, ...ended].map((move) => (
@@ -44,9 +45,9 @@ export function ShardsPage({ session }: { session: Session }): VNode {
           ))}
         </Table>
         {moves.length === 0 && (
-          <p class="empty">
+          <Empty of={loaded}>
             No slots have moved. <code>kvorum shard rebalance</code> spreads them over the shards.
-          </p>
+          </Empty>
         )}
       </div>
     </>

@@ -1,16 +1,17 @@
 /** The locks of the selected database with their holders and queues, and the leases of the cluster. */
 import type { VNode } from 'preact';
-import { useContext, useEffect, useRef } from 'preact/hooks';
-import type { Session } from '../../server/console/views.ts';
+import { useContext, useEffect, useRef, useState } from 'preact/hooks';
+import type { Coverage, Session } from '../../server/console/views.ts';
 import { ApiError, ask, command } from '../base/api.ts';
-import { bytesOf, type JsonBytes, percentEncoded, shown } from '../base/bytes.ts';
-import { count, counted, duration } from '../base/format.ts';
+import { bytesOf, percentEncoded, shown } from '../base/bytes.ts';
+import { count, duration } from '../base/format.ts';
 import { changeParams, linkTo, type Params } from '../base/route.ts';
-import { useLoad } from '../base/use-load.ts';
+import { type Loaded, useLoad } from '../base/use-load.ts';
 import { KeyLink } from '../keys/key-name.tsx';
 import { type Claim, LeaseLink, type LockInfo } from '../keys/lock-view.tsx';
 import { Confirm } from '../parts/dialog.tsx';
-import { Bar, Pending, Search, Table, usePages } from '../parts/widgets.tsx';
+import { Bar, Empty, Gaps, Pending, Search, Table, usePages } from '../parts/widgets.tsx';
+import { findLease, type Lease, leasesAfter, type ListedLock, revocationOf } from './lease.tsx';
 
 const PAGE_ROWS = 25;
 /** Holders, and waiters, that the row of a lock shows. */
@@ -19,20 +20,24 @@ const VALUE_BYTES = 60;
 const PREFIX_CHARS_MAX = 1000;
 const ID_CHARS_MAX = 16;
 
-type ListedLock = LockInfo & { readonly name: JsonBytes };
-
-interface Lease {
-  readonly id: number;
-  /** In ms, like `remaining`. */
-  readonly ttl: number;
-  readonly remaining: number;
-  readonly owner: JsonBytes;
-  readonly keys: number;
-  readonly locks: number;
+interface LockList extends Coverage {
+  readonly items: readonly ListedLock[];
+  readonly prefix: string;
+  readonly more: boolean;
 }
+
+/** Opens the dialog for a lease. */
+type Revoke = (id: number) => void;
 
 export function LocksPage({ session, params }: { session: Session; params: Params }): VNode {
   const { prefix = '', lease = '' } = params;
+  const confirm = useContext(Confirm);
+  const [revoked, setRevoked] = useState(0);
+  const locks = useLoad(() => listLocks(prefix), [prefix, revoked], 'live');
+  const revoke: Revoke = (id) =>
+    confirm(
+      revocationOf(id, session.user, locks.data?.items ?? [], () => setRevoked((before) => before + 1)),
+    );
   const search = (param: string) => (text: string) =>
     changeParams('locks', { [param]: text || undefined }, 'replace');
   return (
@@ -48,7 +53,7 @@ export function LocksPage({ session, params }: { session: Session; params: Param
             search={search('prefix')}
           />
         </div>
-        <Locks key={prefix} prefix={prefix} />
+        <Locks loaded={locks} revoke={revoke} />
       </section>
       <section class="card stack" aria-label="Leases">
         <div class="row">
@@ -61,14 +66,14 @@ export function LocksPage({ session, params }: { session: Session; params: Param
             search={search('lease')}
           />
         </div>
-        <Leases key={lease} id={lease.trim()} user={session.user} />
+        <Leases key={lease} id={lease.trim()} revoked={revoked} revoke={revoke} />
       </section>
     </>
   );
 }
 
-async function listLocks(prefix: string): Promise<{ items: ListedLock[]; more: boolean }> {
-  const { items, more } = await ask<{ items: Omit<ListedLock, 'waiters'>[]; more: boolean }>(
+async function listLocks(prefix: string): Promise<LockList> {
+  const { items, ...rest } = await ask<Omit<LockList, 'items'> & { items: Omit<ListedLock, 'waiters'>[] }>(
     `v1/locks?limit=${PAGE_ROWS}&prefix=${percentEncoded(prefix)}`,
   );
   // The list has no waiters. Holders are read again with them, so that a row shows one point in time.
@@ -82,17 +87,17 @@ async function listLocks(prefix: string): Promise<{ items: ListedLock[]; more: b
     ]);
     return info === null ? [] : [{ ...info, name: item.name }];
   };
-  return { items: (await Promise.all(items.map(withQueue))).flat(), more };
+  return { ...rest, items: (await Promise.all(items.map(withQueue))).flat(), prefix };
 }
 
-function Locks({ prefix }: { prefix: string }): VNode {
-  const loaded = useLoad(() => listLocks(prefix), [], 'live');
-  const { items, more = false } = loaded.data ?? {};
+function Locks({ loaded, revoke }: { loaded: Loaded<LockList>; revoke: Revoke }): VNode {
+  const { items, prefix, more = false } = loaded.data ?? {};
   return (
     <>
       <Pending of={loaded} />
+      <Gaps of={loaded} />
       {items?.length === 0 && !more && (
-        <p class="empty">{prefix === '' ? 'No lock is held.' : 'No lock has this prefix.'}</p>
+        <Empty of={loaded}>{prefix === '' ? 'No lock is held.' : 'No lock has this prefix.'}</Empty>
       )}
       {items !== undefined && items.length > 0 && (
         <Table name="Locks" class="labelled locks" columns={['Lock', 'Holders', 'Queue']}>
@@ -105,7 +110,7 @@ function Locks({ prefix }: { prefix: string }): VNode {
                 </p>
               </td>
               <td data-label="Holders">
-                <Claims claims={holders} total={holders.length} />
+                <Claims claims={holders} total={holders.length} revoke={revoke} />
               </td>
               <td data-label="Queue">
                 {waiting === 0 ? (
@@ -123,14 +128,27 @@ function Locks({ prefix }: { prefix: string }): VNode {
   );
 }
 
-function Claims({ claims, total }: { claims: readonly Claim[]; total: number }): VNode {
+function Claims({
+  claims,
+  total,
+  revoke,
+}: {
+  claims: readonly Claim[];
+  total: number;
+  revoke?: Revoke;
+}): VNode {
   return (
     <>
       {claims.slice(0, CLAIMS_MAX).map(({ lease, token, value }, at) => (
         <p key={lease}>
           {token === undefined && <span class="muted">{at + 1}. </span>}
           <LeaseLink id={lease} /> {token !== undefined && <span class="badge good">token {token}</span>}{' '}
-          <span class="data">{shown(bytesOf(value), VALUE_BYTES)}</span>
+          <span class="data">{shown(bytesOf(value), VALUE_BYTES)}</span>{' '}
+          {revoke && (
+            <button class="link danger" aria-label={`Revoke holder ${lease}`} onClick={() => revoke(lease)}>
+              Revoke
+            </button>
+          )}
         </p>
       ))}
       {total > CLAIMS_MAX && <p class="muted">and {count(total - CLAIMS_MAX)} more</p>}
@@ -138,15 +156,16 @@ function Claims({ claims, total }: { claims: readonly Claim[]; total: number }):
   );
 }
 
-function Leases({ id, user }: { id: string; user: string }): VNode {
+/** `revoked` counts the user's attempts to revoke a lease. */
+function Leases({ id, revoked, revoke }: { id: string; revoked: number; revoke: Revoke }): VNode {
   const [after, pager] = usePages(0);
   const loaded = useLoad(
     () => (id === '' ? leasesAfter(after, PAGE_ROWS + 1) : findLease(id)),
-    [after],
+    [after, revoked],
     'live',
   );
   const isDenied = loaded.error instanceof ApiError && loaded.error.code === 'NOPERM';
-  const leases = isDenied ? undefined : loaded.data;
+  const leases = loaded.data;
   const end = useRef<HTMLDivElement>(null);
   // A link to a lease leads here, below the locks.
   useEffect(() => {
@@ -162,7 +181,9 @@ function Leases({ id, user }: { id: string; user: string }): VNode {
         </p>
       )}
       {leases?.length === 0 && (
-        <p class="empty">{id === '' ? 'There are no leases.' : 'This lease has ended, or never existed.'}</p>
+        <Empty of={loaded}>
+          {id === '' ? 'There are no leases.' : 'This lease has ended, or never existed.'}
+        </Empty>
       )}
       {leases !== undefined && leases.length > 0 && (
         <Table
@@ -171,7 +192,7 @@ function Leases({ id, user }: { id: string; user: string }): VNode {
           columns={['Lease', 'Owner', 'Remaining', 'Keys', 'Locks', 'Actions']}
         >
           {leases.slice(0, PAGE_ROWS).map((lease) => (
-            <LeaseRow key={lease.id} lease={lease} user={user} changed={loaded.reload} />
+            <LeaseRow key={lease.id} lease={lease} revoke={revoke} />
           ))}
         </Table>
       )}
@@ -180,52 +201,14 @@ function Leases({ id, user }: { id: string; user: string }): VNode {
   );
 }
 
-function leasesAfter(after: number, most: number): Promise<Lease[]> {
-  return command(['KVORUM.LEASE', 'LIST', 'AFTER', `${after}`, 'COUNT', `${most}`]);
-}
-
-/** INFO finds only the user's own leases, and LIST is only for administrators. */
-async function findLease(id: string): Promise<Lease[]> {
-  if (!/^[1-9]\d*$/.test(id)) return [];
-  try {
-    return [await command<Lease>(['KVORUM.LEASE', 'INFO', id])];
-  } catch (error) {
-    if (!(error instanceof ApiError && error.code === 'NOLEASE')) throw error;
-  }
-  return (await leasesAfter(Number(id) - 1, 1)).filter((lease) => lease.id === Number(id));
-}
-
-function LeaseRow({ lease, user, changed }: { lease: Lease; user: string; changed: () => void }): VNode {
-  const confirm = useContext(Confirm);
+function LeaseRow({ lease, revoke }: { lease: Lease; revoke: Revoke }): VNode {
   const { id, ttl, remaining, keys, locks } = lease;
-  const owner = shown(bytesOf(lease.owner));
-  const revoke = (): void =>
-    confirm({
-      title: `Revoke lease ${id}?`,
-      body: (
-        <p>
-          This deletes its {counted(keys, 'key')} and removes it from {counted(locks, 'lock')}. The client of{' '}
-          <span class="data">{owner}</span> finds out only at its next renewal, and may act as a holder until
-          then.
-        </p>
-      ),
-      verb: 'Revoke',
-      danger: true,
-      async act() {
-        const ended = await command([
-          'KVORUM.LEASE',
-          bytesOf(lease.owner) === user ? 'REVOKE' : 'KILL',
-          `${id}`,
-        ]).finally(changed);
-        return ended === 1 ? 'The lease is revoked.' : 'The lease had ended already.';
-      },
-    });
   const linked = (number: number, type: string | undefined): VNode | string =>
     number === 0 ? '0' : <a href={linkTo('keys', { lease: `${id}`, type, by: '' })}>{count(number)}</a>;
   return (
     <tr>
       <td class="data">{id}</td>
-      <td data-label="Owner">{owner}</td>
+      <td data-label="Owner">{shown(bytesOf(lease.owner))}</td>
       <td data-label="Remaining">
         {duration(remaining)} <small>of {duration(ttl)}</small>
         <Bar share={remaining / ttl} />
@@ -233,7 +216,7 @@ function LeaseRow({ lease, user, changed }: { lease: Lease; user: string; change
       <td data-label="Keys">{linked(keys, undefined)}</td>
       <td data-label="Locks">{linked(locks, 'lock')}</td>
       <td>
-        <button class="link danger" aria-label={`Revoke ${id}`} onClick={revoke}>
+        <button class="link danger" aria-label={`Revoke ${id}`} onClick={() => revoke(id)}>
           Revoke
         </button>
       </td>

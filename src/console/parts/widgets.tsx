@@ -1,38 +1,74 @@
 /** Small parts that several pages share. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import type { Coverage } from '../../server/console/views.ts';
 import { ApiError } from '../base/api.ts';
 import { parsed, shown, visible } from '../base/bytes.ts';
-import type { Loaded } from '../base/use-load.ts';
+import { count, localTime } from '../base/format.ts';
+import { isRefusal, type Loaded, OutOfDate } from '../base/use-load.ts';
 
 const MESSAGE_CHARS_MAX = 1000;
 /** Debounce delay between typing and searching. */
 const TYPING_MS = 250;
 
-export function Problem({ error }: { error: Error | undefined }): VNode | null {
+export function Problem({
+  error,
+  children,
+}: {
+  error: Error | undefined;
+  children?: ComponentChildren;
+}): VNode | null {
   if (error === undefined) return null;
   const refused = error instanceof ApiError && error.code === 'NOPERM';
   return (
-    <p class="notice error" role="alert">
+    <p class={error instanceof OutOfDate ? 'notice error stale' : 'notice error'} role="alert">
       {refused && <strong>Not allowed: </strong>}
-      {visible(error.message.slice(0, MESSAGE_CHARS_MAX))}
+      {error instanceof OutOfDate && <strong>Out of date, loaded at {localTime(error.loadedAt)}: </strong>}
+      {visible(error.message.slice(0, MESSAGE_CHARS_MAX))} {children}
     </p>
   );
 }
 
 /** A placeholder while data is loading, or the error if loading has failed. */
-export function Pending({ of: { data, error } }: { of: Loaded<unknown> }): VNode {
+export function Pending({ of: { data, error, reload } }: { of: Loaded<unknown> }): VNode {
   return data === undefined && error === undefined ? (
     <p class="empty">Loading…</p>
   ) : (
-    <Problem error={error} />
+    <Problem error={error}>
+      {isRefusal(error) && (
+        <button class="link" onClick={reload}>
+          Try again
+        </button>
+      )}
+    </Problem>
   );
 }
 
-export function Missing({ nodes = [] }: { nodes: readonly string[] | undefined }): VNode | null {
-  return nodes.length === 0 ? null : (
-    <p class="notice warning">No data from {nodes.join(', ')}, which did not respond.</p>
+/** Says what a list lacks. */
+export function Gaps({ of: { data } }: { of: Loaded<Coverage> }): VNode {
+  const { missing = [], hidden = 0 } = data ?? {};
+  return (
+    <>
+      {missing.length > 0 && (
+        <p class="notice warning">No data from {missing.join(', ')}, which did not respond.</p>
+      )}
+      {hidden > 0 && <p class="notice warning">You are not allowed to see {count(hidden)} of them.</p>}
+    </>
   );
+}
+
+/**
+ * Stands for an empty list. `children` say that there is nothing, which only current and complete data shows.
+ */
+export function Empty({
+  of: { data, error },
+  children,
+}: {
+  of: Loaded<Coverage & object>;
+  children: ComponentChildren;
+}): VNode {
+  const isCertain = error === undefined && !data?.missing?.length && !data?.hidden;
+  return <p class="empty">{isCertain ? children : 'Nothing to show, but the list may be incomplete.'}</p>;
 }
 
 /** A bar that visualizes the number next to it. */

@@ -155,10 +155,17 @@ export const lockRoutes: readonly Route[] = [
       response: {
         200: {
           description: 'In the order of their names.',
-          ...having({
-            items: listOf(having({ name: BYTES, ...SUMMARY })),
-            more: { type: 'boolean', description: 'Whether further locks have the prefix.' },
-          }),
+          ...having(
+            {
+              items: listOf(having({ name: BYTES, ...SUMMARY })),
+              more: { type: 'boolean', description: 'Whether further locks have the prefix.' },
+              hidden: {
+                type: 'integer',
+                description: 'How many locks are left out because the user may not read them, if any.',
+              },
+            },
+            ['items', 'more'],
+          ),
         },
         ...problems([502]),
       },
@@ -171,16 +178,21 @@ export const lockRoutes: readonly Route[] = [
       const pattern = `${prefix.replace(/[\\*?[\]]/g, '\\$&')}*`;
       const names = (await runCall(caller, 'KVORUM.LOCKS', 'MATCH', pattern, 'COUNT', limit + 1)) as Json[];
       const items = await Promise.all(names.slice(0, limit).map((name) => itemsOf(caller, name)));
-      return { items: items.flat(), more: names.length > limit };
+      const hidden = items.filter((item) => item === null).length;
+      return {
+        items: items.flatMap((item) => item ?? []),
+        more: names.length > limit,
+        ...(hidden > 0 && { hidden }),
+      };
     },
   },
 ];
 
-/** Resolves to no item if the user may not read the lock, or if it is gone by now. */
-async function itemsOf(caller: Caller, name: Json): Promise<Json[]> {
+/** Resolves to `null` if the user may not read the lock, and to no item if it is gone by now. */
+async function itemsOf(caller: Caller, name: Json): Promise<Json[] | null> {
   const { user, database } = caller;
   const call = callOf(['KVORUM.LOCKINFO', bytesFrom(name, ''), 'COUNT', '0']);
-  if (user.restricted && user.permissions.check(call.command, call.args, database) !== null) return [];
+  if (user.restricted && user.permissions.check(call.command, call.args, database) !== null) return null;
   const info = (await submitCommand(caller, call).catch((error: unknown) => {
     if (error instanceof HttpError && error.code === 'WRONGTYPE') return null;
     throw error;

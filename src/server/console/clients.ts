@@ -1,7 +1,13 @@
 /** The connections of this node's client port, for the Clients page. */
-import { flagsOf } from '../commands/client-filters.ts';
+import { clientsOf, flagsOf } from '../commands/client-filters.ts';
 import type { ClientConnection, PortContext } from '../commands/context.ts';
-import { CLIENT_ORDERS, type ClientOrder, type ClientReport, type ClientView } from './views.ts';
+import {
+  CLIENT_ORDERS,
+  type ClientOrder,
+  type ClientReport,
+  type ClientView,
+  type Disconnection,
+} from './views.ts';
 
 const CLIENTS_MAX = 100;
 const TEXT_BYTES_MAX = 200;
@@ -19,6 +25,16 @@ export function clientReport(port: PortContext, order: ClientOrder, text: string
     matched: matching.length,
     clients: matching.sort(CLIENT_ORDERS[order]).slice(0, CLIENTS_MAX),
   };
+}
+
+/** Does what `CLIENT KILL ID` does. */
+export function disconnect(port: PortContext, id: number): Disconnection {
+  const client = clientsOf(port).find((each) => each.id === id);
+  if (client !== undefined) {
+    port.endSubscriptions(client);
+    client.destroy();
+  }
+  return { wasConnected: client !== undefined };
 }
 
 function viewOf(connection: ClientConnection, now: number): ClientView {

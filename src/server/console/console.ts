@@ -17,7 +17,7 @@ import type { Turns } from '../http/turns.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
 import type { NodeActivity } from '../shards/admin/status-types.ts';
 import { VERSION } from '../version.ts';
-import { clientReport } from './clients.ts';
+import { clientReport, disconnect } from './clients.ts';
 import { addFiles } from './files.ts';
 import { History, SAMPLE_MS } from './history.ts';
 import { MemberReports } from './members.ts';
@@ -95,8 +95,11 @@ export class WebConsole {
         .slice(0, SLOW_ENTRIES_MAX);
     const [, order = '', text = ''] = /^clients (\w+) (.*)$/s.exec(topic) ?? [];
     if (Object.hasOwn(CLIENT_ORDERS, order)) return [clientReport(running.port, order as ClientOrder, text)];
+    if (topic.startsWith('disconnect ')) return [disconnect(running.port, Number(topic.split(' ')[1]))];
     if (topic !== 'state')
-      throw invalidRequest(`unknown topic ${topic}; expected state, timeline, slowlog, traffic or clients`);
+      throw invalidRequest(
+        `unknown topic ${topic}; expected state, timeline, slowlog, traffic, clients or disconnect`,
+      );
     await disk.refresh();
     return stateOf(running, running.history, disk);
   }

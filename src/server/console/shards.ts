@@ -18,6 +18,7 @@ export async function shardsView(own: Shards, guard: Guard): Promise<ShardsView>
   const summary = summaryOf(status, (name) => nodes.get(name) ?? []);
   return {
     ...summary,
+    missing: summary.totals.withoutKeys.map((name) => `the shard ${name}`),
     shards: summary.shards.map((shard) => {
       const alarms = nodes.get(shard.name)?.flatMap((node) => node.alarms) ?? [];
       return {

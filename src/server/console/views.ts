@@ -15,9 +15,10 @@ export interface Views {
   readonly timeline: Collected<TimelineEvent>;
   readonly slowlog: Collected<SlowEntry> & { readonly slowerThanMicroseconds: number };
   readonly clients: Collected<ClientReport>;
+  readonly disconnect: Disconnection;
   /** The first has no keys, and the second has only keys. */
   readonly traffic: Traffic;
-  readonly hotkeys: Traffic;
+  readonly hotkeys: Traffic & Coverage;
   readonly largest: LargestKeys;
   /** One part for each shard. */
   readonly tree: { readonly parts: readonly TreePart[] };
@@ -40,6 +41,19 @@ export interface Reports {
   readonly slowlog: readonly SlowEntry[];
   readonly clients: readonly [ClientReport];
   readonly traffic: readonly [Traffic];
+  readonly disconnect: readonly [Disconnection];
+}
+
+/** What a list lacks. */
+export interface Coverage {
+  /** The nodes or shards that did not respond. */
+  readonly missing?: readonly string[];
+  /** The number of items that the user may not see. */
+  readonly hidden?: number;
+}
+
+export interface Disconnection {
+  readonly wasConnected: boolean;
 }
 
 export interface Session {
@@ -78,7 +92,7 @@ export interface MemberView {
   readonly samples: Usage['samples'];
 }
 
-export interface ShardsView extends ClusterSummary {
+export interface ShardsView extends ClusterSummary, Coverage {
   readonly shards: readonly ShardView[];
 }
 

@@ -1,7 +1,7 @@
 /** Launches Chromium, and provides the steps that the console tests share. */
 import { spawnSync } from 'node:child_process';
 import axe from 'axe-core';
-import { type Browser, chromium, type Locator, type Page } from 'playwright-core';
+import { type Browser, type BrowserContextOptions, chromium, type Locator, type Page } from 'playwright-core';
 import { afterAll, expect, onTestFinished } from 'vitest';
 import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 
@@ -24,12 +24,12 @@ const FLAGS = [
 let browser: Browser | undefined;
 afterAll(() => browser?.close());
 
-export async function newPage(): Promise<Page> {
+export async function newPage(options?: BrowserContextOptions): Promise<Page> {
   const executablePath =
     process.env['CHROMIUM'] ?? String(spawnSync('sh', ['-c', 'command -v chromium']).stdout).trim();
   if (executablePath === '') throw new Error('install chromium, or set its path in CHROMIUM');
   browser ??= await chromium.launch({ executablePath, args: FLAGS });
-  const page = await browser.newPage();
+  const page = await browser.newPage(options);
   onTestFinished(() => page.close());
   return page;
 }
@@ -89,7 +89,7 @@ export async function signIn(page: Page, user: string, password: string): Promis
 }
 
 /** Finds words that are split over two lines. Keys and values may be. */
-const BROKEN_WORDS = `(() => {
+export const BROKEN_WORDS = `(() => {
   const broken = [];
   const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   for (let text; (text = texts.nextNode()); ) {

@@ -45,6 +45,7 @@ test('a user can see and do only what the ACL rules allow', async () => {
     timeline: {},
     slowlog: {},
     clients: { order: 'Newest', text: '' },
+    disconnect: { node: node.id, id: 1 },
     largest: { from: 0 },
     traffic: {},
     hotkeys: {},
@@ -145,7 +146,7 @@ test('the clients of all nodes are listed, and can be filtered', async () => {
   await page.getByLabel('Filter').fill('WORKER');
   await expect
     .poll(() => rowsOf(page, 'Clients'))
-    .toEqual([expect.stringMatching(`^<b>worker</b> .* ${leader.id} default 0 .* HELLO$`)]);
+    .toEqual([expect.stringMatching(`^<b>worker</b> .* ${leader.id} default 0 .* HELLO Disconnect$`)]);
 });
 
 test("a follower shows the leader's slow log, the node that lags, and the loss of the majority", async () => {

@@ -24,7 +24,9 @@ test("a lock shows its holder and queue, and revoking another user's lease passe
   const page = await visit(node, '#locks');
   await expect
     .poll(() => rowsOf(page, 'Locks'))
-    .toEqual([`<i>billing 1 of 1 held, 2 waiting ${first} token ${token} <b>a 1. ${third} 2. ${second}`]);
+    .toEqual([
+      `<i>billing 1 of 1 held, 2 waiting ${first} token ${token} <b>a Revoke 1. ${third} 2. ${second}`,
+    ]);
   await expectAccessible(page);
   await page
     .getByRole('row', { name: `Revoke ${first}` })

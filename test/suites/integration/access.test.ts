@@ -37,6 +37,7 @@ const LOGIN_COMMANDS = ['auth', 'hello', 'quit', 'reset'];
 /** Bodies that are valid for the routes that validate before they authenticate. */
 const BODIES: Record<string, object> = {
   '/v1/console/clients': { order: 'Newest', text: '' },
+  '/v1/console/disconnect': { node: 'n1', id: 1 },
   '/v1/console/local': { args: ['INFO'] },
 };
 

@@ -1,0 +1,91 @@
+/** Finds leases, and revokes one. */
+import type { VNode } from 'preact';
+import { ApiError, command } from '../base/api.ts';
+import { bytesOf, type JsonBytes, shown, shownKey } from '../base/bytes.ts';
+import { counted } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import type { LockInfo } from '../keys/lock-view.tsx';
+import type { DialogOptions } from '../parts/dialog.tsx';
+import { Pending } from '../parts/widgets.tsx';
+
+export type ListedLock = LockInfo & { readonly name: JsonBytes };
+
+export interface Lease {
+  readonly id: number;
+  /** In ms, like `remaining`. */
+  readonly ttl: number;
+  readonly remaining: number;
+  readonly owner: JsonBytes;
+  readonly keys: number;
+  readonly locks: number;
+}
+
+export function leasesAfter(after: number, most: number): Promise<Lease[]> {
+  return command(['KVORUM.LEASE', 'LIST', 'AFTER', `${after}`, 'COUNT', `${most}`]);
+}
+
+/** INFO finds only the user's own leases, and LIST is only for administrators. */
+export async function findLease(id: string): Promise<Lease[]> {
+  if (!/^[1-9]\d*$/.test(id)) return [];
+  try {
+    return [await command<Lease>(['KVORUM.LEASE', 'INFO', id])];
+  } catch (error) {
+    if (!(error instanceof ApiError && error.code === 'NOLEASE')) throw error;
+  }
+  return (await leasesAfter(Number(id) - 1, 1)).filter((lease) => lease.id === Number(id));
+}
+
+/** Returns the dialog that revokes a lease. It names the lease's locks among those that are `listed`. */
+export function revocationOf(
+  id: number,
+  user: string,
+  listed: readonly ListedLock[],
+  changed: () => void,
+): DialogOptions {
+  return {
+    title: `Revoke lease ${id}?`,
+    body: <Consequences id={id} listed={listed} />,
+    verb: 'Revoke',
+    danger: true,
+    async act() {
+      const [lease] = await findLease(`${id}`);
+      const verb = lease && bytesOf(lease.owner) === user ? 'REVOKE' : 'KILL';
+      const ended = lease && (await command(['KVORUM.LEASE', verb, `${id}`]).finally(changed));
+      return ended === 1 ? 'The lease is revoked.' : 'The lease had ended already.';
+    },
+  };
+}
+
+function Consequences({ id, listed }: { id: number; listed: readonly ListedLock[] }): VNode {
+  const loaded = useLoad(() => findLease(`${id}`), [id]);
+  const lease = loaded.data?.[0];
+  const claims = listed.flatMap(({ name, holders, waiters }) =>
+    [...holders, ...waiters].filter((claim) => claim.lease === id).map((claim) => ({ ...claim, name })),
+  );
+  return (
+    <>
+      {claims.map(({ name, token, value }) => (
+        <p>
+          {token === undefined ? 'It waits for' : 'It holds'}{' '}
+          <strong class="data">{shownKey(bytesOf(name))}</strong>
+          {value !== '' && (
+            <>
+              {' '}
+              as <span class="data">{shown(bytesOf(value))}</span>
+            </>
+          )}
+          .
+        </p>
+      ))}
+      <Pending of={loaded} />
+      {loaded.data?.length === 0 && <p>This lease has ended.</p>}
+      {lease && (
+        <p>
+          This deletes its {counted(lease.keys, 'key')} and removes it from {counted(lease.locks, 'lock')}.
+          The client of <span class="data">{shown(bytesOf(lease.owner))}</span> finds out only at its next
+          renewal, and may act as a holder until then.
+        </p>
+      )}
+    </>
+  );
+}
