@@ -21,13 +21,23 @@ function App(): VNode {
   const session = useLoad(() => view('session'), []);
   const { data, error, reload } = session;
   const [switching, setSwitching] = useState(false);
+  /** Whether the node has stopped accepting the credentials of this tab. */
+  const [isExpired, setExpired] = useState(false);
   useEffect(() => login.addEventListener('change', reload), []);
   useEffect(() => setSwitching(false), [data]);
   useEffect(() => {
     if (error !== undefined && !needsLogin(error)) setTimeout(reload, RETRY_MS);
-    else if (error !== undefined && hasCredentials()) signOut();
+    else if (error !== undefined && hasCredentials()) {
+      setExpired(true);
+      signOut();
+    }
   }, [error]);
-  if (data !== undefined && error === undefined && !switching)
+  const isOpen = data !== undefined && error === undefined;
+  const leave = (): void => {
+    setSwitching(false);
+    setExpired(false);
+  };
+  if (isOpen && !switching && !isExpired)
     return (
       <Dialogs key={data.user}>
         <Shell session={data} switchUser={() => setSwitching(true)} />
@@ -38,17 +48,22 @@ function App(): VNode {
       <h1>
         <Brand />
       </h1>
-      {switching || needsLogin(error) ? <SignIn /> : <Pending of={session} />}
-      {switching && <button onClick={() => setSwitching(false)}>Cancel</button>}
+      {isExpired && (
+        <p class="notice warning" role="status">
+          You were signed out, because your password was changed, or your user was disabled or deleted.
+        </p>
+      )}
+      {isOpen || needsLogin(error) ? <SignIn signedIn={() => setExpired(false)} /> : <Pending of={session} />}
+      {isOpen && <button onClick={leave}>Cancel</button>}
     </main>
   );
 }
 
-function SignIn(): VNode {
+function SignIn({ signedIn }: { signedIn: () => void }): VNode {
   const [error, setError] = useState<Error>();
   const submit = (event: Event): void => {
     const values = formValuesOf(event);
-    signIn(values('user'), values('password')).catch((failure: Error) =>
+    signIn(values('user'), values('password')).then(signedIn, (failure: Error) =>
       setError(needsLogin(failure) ? new Error('Wrong user or password, or the user is disabled.') : failure),
     );
   };
