@@ -6,7 +6,7 @@ import KeyvRedis, { Keyv } from '@keyv/redis';
 import type owlModule from '@quirrel/owl';
 import BeeQueue from 'bee-queue';
 import Bull from 'bull';
-import { FlowProducer, Queue, Worker } from 'bullmq';
+import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
 import { RedisStore } from 'connect-redis';
 import * as fc from 'fast-check';
 import { Queue as GroupQueue } from 'groupmq';
@@ -34,10 +34,9 @@ test(`a suite passes in ${ORDERS} random orders`, { timeout: 300_000 }, async ()
   const ioredis = () => closed(new Redis(server.url), (client) => client.disconnect());
   const bull = closed(new Bull('bull', { redis: connection }), (queue) => queue.close());
   const bullMq = closed(new Queue('bullmq', { connection }), (queue) => queue.close());
+  const events = closed(new QueueEvents('bullmq', { connection }), (each) => each.close());
   const flows = closed(new FlowProducer({ connection }), (producer) => producer.close());
-  const worker = closed(new Worker('bullmq', async ({ name }) => name, { connection }), (each) =>
-    each.close(true),
-  );
+  closed(new Worker('bullmq', async ({ name }) => name, { connection }), (each) => each.close(true));
   const bee = closed(new BeeQueue('bee', { redis: connection, isWorker: false, getEvents: false }), (queue) =>
     queue.close(),
   );
@@ -51,7 +50,7 @@ test(`a suite passes in ${ORDERS} random orders`, { timeout: 300_000 }, async ()
     client.destroy(),
   );
   const plain = closed(createClient({ url: server.url }), (client) => client.destroy());
-  await Promise.all([cached.connect(), plain.connect(), bee.ready()]);
+  await Promise.all([cached.connect(), plain.connect(), bee.ready(), events.waitUntilReady()]);
   const sessions = new RedisStore({ client: plain });
   const kv = closed(await connect(server.httpUrl), (client) => client.close());
   const mirror = await kv.mirror('flag:');
@@ -62,10 +61,18 @@ test(`a suite passes in ${ORDERS} random orders`, { timeout: 300_000 }, async ()
       assert.equal(await bull.getWaitingCount(), 2);
     },
     async BullMQ() {
-      const completed = once(worker, 'completed');
+      const completed = once(events, 'completed', { signal: AbortSignal.timeout(30_000) });
       await flows.add({ name: 'all', queueName: 'sums', children: [{ name: 'part', queueName: 'bullmq' }] });
       await completed;
       assert.equal(await bullMq.getCompletedCount(), 1);
+    },
+    async 'the events of BullMQ'() {
+      for (const name of ['now', 'later']) {
+        const completed = once(events, 'completed', { signal: AbortSignal.timeout(30_000) });
+        await bullMq.add(name, {});
+        assert.equal((await completed)[0].returnvalue, name);
+        await server.advanceTime(10 * MINUTE_MS);
+      }
     },
     async 'Bee-Queue'() {
       assert.equal((await bee.createJob({}).save()).id, '1');
