@@ -10,7 +10,9 @@
 export type JsonBytes = string | { readonly base64: string };
 
 /** Characters that are invisible, look like a space, or merge with the letter before them. */
-const INVISIBLE = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u0300-\u036f]/v;
+const INVISIBLE = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u0300-\u036f\u2800]/v;
+/** Such a run is escaped unless it is normalized, because it would look like its normal form. */
+const NOT_ASCII_RUN = /\P{ASCII}+/gv;
 /**
  * Emoji, and words in Arabic and Indic scripts, contain such characters with a visible effect. The first
  * lookahead only saves time.
@@ -72,13 +74,26 @@ export function visible(text: string, lines = false): string {
 }
 
 function printable(bytes: string, lines: boolean, cut: boolean): string {
-  return visible(textOf(bytes, cut) ?? bytes.replaceAll(/[\x80-\xff]/g, escaped), lines) + (cut ? '…' : '');
+  const text = textOf(bytes, cut) ?? bytes.replaceAll(/[\x80-\xff]/g, escaped);
+  const distinct = text.replaceAll(NOT_ASCII_RUN, (word) =>
+    word.normalize() === word ? word : escaped(bytesOf(word)),
+  );
+  return visible(distinct, lines) + (cut ? '…' : '');
 }
 
 /** Returns the first `max` bytes in the notation. `lines`: keeps newlines and tabs. */
 export function shown(bytes: string, max = 200, lines = false): string {
-  const head = bytes.slice(0, max).replaceAll(ESCAPE, '\\x5cx$1');
+  const head = literal(bytes.slice(0, max));
   return printable(head, lines, bytes.length > max).replaceAll(OUTER_SPACE, escaped);
+}
+
+export function hasEscapes(text: string): boolean {
+  return text.search(ESCAPE) !== -1;
+}
+
+/** Returns the text in the notation, if its backslashes stand for themselves. */
+export function literal(text: string): string {
+  return text.replaceAll(ESCAPE, '\\x5cx$1');
 }
 
 /** The inverse of {@link shown}. */

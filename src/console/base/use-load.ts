@@ -89,6 +89,13 @@ export function useLoad<Data>(
         clearTimeout(timer);
       }
     };
+    const onShown = (): void =>
+      update((before) => {
+        const { data, error, loadedAt = Infinity } = before;
+        const isOld = data !== undefined && Date.now() - loadedAt > (MISSED_POLLS + 1) * intervalAfter(data);
+        return isOld && !error ? fail(new Error('A hidden tab is not refreshed.'), before) : before;
+      });
+    if (repeats) document.addEventListener('visibilitychange', onShown, { signal });
     if (mode !== 'live') void run(null);
     else if (state.data !== undefined) void run(intervalAfter(state.data));
     else void run(pauseMs === undefined ? REFRESH_MS : null);

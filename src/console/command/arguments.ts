@@ -1,6 +1,6 @@
 /** Reads a typed line as redis-cli does, except that it never drops a backslash. */
 import { splitWords } from '../../store/base/split-words.ts';
-import { bytesOf } from '../base/bytes.ts';
+import { bytesOf, hasEscapes } from '../base/bytes.ts';
 
 const QUOTED = /'(?:\\'|[^'])*'|"(?:\\.|[^"\\])*"/gs;
 const KNOWN_ESCAPE = /\\(?:[\\"'nrtab]|x[\da-fA-F]{2})/g;
@@ -9,6 +9,8 @@ const KNOWN_ESCAPE = /\\(?:[\\"'nrtab]|x[\da-fA-F]{2})/g;
 export function argumentsOf(line: string): string[] | string {
   const args = splitWords(bytesOf(line));
   if (args === null) return 'the quotes do not match';
+  if (hasEscapes(line.replaceAll(QUOTED, ' ')))
+    return 'put \\xHH into double quotes for a byte, or into single quotes for text';
   const dropsBackslash = (line.match(QUOTED) ?? []).some(
     (text) => text.startsWith('"') && text.replaceAll(KNOWN_ESCAPE, '').includes('\\'),
   );

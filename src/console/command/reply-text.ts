@@ -22,6 +22,7 @@ export type Reply =
 export function replyText(reply: Reply, isReport: boolean): string {
   if (isReport && typeof reply === 'string' && reply.includes('\n') && reply.length <= TEXT_CHARS_MAX)
     return visible(reply.replaceAll('\r\n', '\n'), true);
+  if (typeof reply === 'string') return quote(reply, TEXT_CHARS_MAX);
   return linesOf(reply, { elements: ELEMENTS_MAX }).join('\n');
 }
 
@@ -52,9 +53,7 @@ export function errorText({ code, message }: { code: string; message: string }):
   return shown(bytesOf(`(error) ${code} ${message}`), ELEMENT_BYTES_MAX);
 }
 
-function quote(value: JsonBytes): string {
+function quote(value: JsonBytes, max = ELEMENT_BYTES_MAX): string {
   const bytes = bytesOf(value);
-  return (
-    quoted(bytes, ELEMENT_BYTES_MAX) + (bytes.length > ELEMENT_BYTES_MAX ? ` (${size(bytes.length)})` : '')
-  );
+  return quoted(bytes, max) + (bytes.length > max ? ` (${size(bytes.length)})` : '');
 }

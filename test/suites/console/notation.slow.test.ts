@@ -54,7 +54,9 @@ test('an escape is a byte in editors, tables and searches, and differs from its 
   await send(node, 'RPUSH', binary('k\xff'), String.raw`\xff\x01`);
   const page = await visit(node, '#keys?key=k%ff');
   await click(page, 'Add element');
-  await confirm(page, { Value: String.raw`\xff\x01` });
+  await page.getByRole('dialog').getByLabel('Value').fill(String.raw`\xff\x01`);
+  await page.getByLabel('Store each').selectOption('bytes');
+  await confirm(page);
   expect(await send(node, 'LINDEX', binary('k\xff'), 1)).toEqual(binary('\xff\x01'));
   await expect
     .poll(() => rowsOf(page, 'Elements'))
@@ -101,4 +103,17 @@ test('two pasted lines are not joined into one command', async () => {
   await paste(prompt, 'PING\n');
   await prompt.press('Enter');
   await waitForText(page, 'PONG');
+});
+
+test('typed text that looks like an escape is stored only after the user has said what it means', async () => {
+  const path = String.raw`C:\app\x64`;
+  await send(node, 'SET', 'folder', 'old');
+  const page = await visit(node, '#keys?key=folder');
+  await click(page, 'Edit');
+  await page.getByRole('dialog').getByLabel('Value').fill(path);
+  await page.getByRole('dialog').getByRole('button').last().click();
+  expect(await page.locator('select:invalid').count()).toBe(1);
+  await page.getByLabel('Store each').selectOption('text');
+  await confirm(page);
+  await expect.poll(() => send(node, 'GET', 'folder')).toBe(path);
 });

@@ -46,6 +46,20 @@ test.each([
   await waitForText(page, text);
 });
 
+test('a tab that was hidden marks its figures as out of date when it is shown', async () => {
+  const node = await (await startProcessCluster(1)).leader();
+  const page = await visit(node, '#overview');
+  await waitForText(page, 'Healthy');
+  await page.evaluate("Object.defineProperty(document, 'hidden', { value: true })");
+  let time = Date.now();
+  // A poll that was in flight may still arrive.
+  await until('the warning', async () => {
+    await page.clock.setFixedTime((time += 3_600_000));
+    await page.evaluate("document.dispatchEvent(new Event('visibilitychange'))");
+    return (await textOf(page)).includes('A hidden tab is not refreshed');
+  });
+});
+
 test('a change without a response may have been applied', async () => {
   const cluster = await startProcessCluster(1);
   const node = await cluster.leader();

@@ -42,6 +42,7 @@ test.each([
   [bytesOf('a\u00a0b'), 'a\\xc2\\xa0b'],
   [bytesOf('a\u200db'), 'a\\xe2\\x80\\x8db'],
   [bytesOf('e\u0301'), 'e\\xcc\\x81'],
+  [bytesOf('5 \u212a'), '5 \\xe2\\x84\\xaa'],
   ['', '(empty name)'],
   ['(empty name)', '\\x28empty name)'],
 ])('the name %j is shown as %s', (bytes, text) => expect(shownKey(bytes)).toBe(text));
@@ -53,4 +54,5 @@ test('the command line keeps a backslash, or rejects the line', () => {
     'C:\\data\n',
   ]);
   expect(argumentsOf(String.raw`SET k "C:\data"`)).toContain('write a backslash as');
+  expect(argumentsOf(String.raw`GET a\x00b`)).toContain('double quotes for a byte');
 });
