@@ -1,5 +1,5 @@
 /** What `kvorum undo` needs of a node: a condition for its writes, and a line in the audit trail. */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { ByteWriter } from '../base/bytes.ts';
 import { meter } from '../base/meter.ts';
 import type { DataCommand } from '../command.ts';
@@ -24,7 +24,7 @@ export function streamChecksumOf(entry: Entry | undefined): number {
   let checksum = 0;
   for (let cursor: number | null = 0; cursor !== null; writer.truncate(0)) {
     cursor = stream.encode(cursor, writer, CHUNK_BYTES);
-    checksum = crc32(writer.view(), checksum);
+    checksum = zlib.crc32(writer.view(), checksum);
     meter.progress(writer.length);
   }
   return checksum;
