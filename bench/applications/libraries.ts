@@ -4,6 +4,7 @@
  */
 import type { EventEmitter } from 'node:events';
 import { createRequire } from 'node:module';
+import { fileOfLibrary } from '../../test/suites/libraries/resolve.ts';
 import { fail } from '../options.ts';
 
 export interface Job {
@@ -62,13 +63,14 @@ interface Libraries {
   readonly 'connect-redis': { readonly RedisStore: new (options: object) => SessionStore };
 }
 
-const require = createRequire(new URL('../../test/suites/libraries/', import.meta.url));
+const require = createRequire(import.meta.url);
 
 export function library<Name extends keyof Libraries>(name: Name): Libraries[Name] {
+  let file: string;
   try {
-    require.resolve(name);
+    file = fileOfLibrary(name);
   } catch {
     fail(`${name} is not installed; run npm ci --prefix test/suites/libraries`);
   }
-  return require(name) as Libraries[Name];
+  return require(file) as Libraries[Name];
 }
