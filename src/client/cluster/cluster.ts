@@ -5,7 +5,7 @@
  * commands ─▶ shared-requests.ts (first attempt) ───────────┐
  * retries, transactions, listing ─▶ attempts.ts ────────────┤
  * lease-service.ts (single attempts) ───────────────────────┼─▶ nodes.ts (failover) ─▶ http.ts
- * events.ts ─▶ ../watch.ts (resumes) ───────────────────────┘
+ * events.ts ─▶ ../watch.ts (resumes; watch-connections.ts) ─┘
  * ```
  */
 import type { Range } from '../../common/range.ts';
@@ -24,6 +24,7 @@ import type {
 } from '../backend.ts';
 import type { LeaseService } from '../coordination/service.ts';
 import { typed, hasCode, replyCodeOf, UNREACHABLE_ADVICE } from '../errors.ts';
+import type { ConnectionsByAddress } from '../watch.ts';
 import { watchEvents } from './events.ts';
 import type { ClusterOptions } from './http.ts';
 import { HttpLeaseService } from './lease-service.ts';
@@ -85,6 +86,7 @@ class ClusterBackend implements Backend {
   readonly #requests: Requests;
   readonly #shared: SharedRequests;
   readonly #settings: ClusterSettings;
+  readonly #watchConnections: ConnectionsByAddress = new Map();
 
   constructor(requests: Requests, settings: ClusterSettings) {
     this.#requests = requests;
@@ -201,7 +203,9 @@ class ClusterBackend implements Backend {
   }
 
   watch(target: Target, request: WatchRequest): Promise<AsyncIterable<WatchEvent>> {
-    return watchEvents(this.#settings, target, request, (key) => this.#longString(key, request.signal));
+    return watchEvents(this.#settings, this.#watchConnections, target, request, (key) =>
+      this.#longString(key, request.signal),
+    );
   }
 
   async close(): Promise<void> {

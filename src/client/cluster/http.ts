@@ -40,6 +40,11 @@ export interface HttpRequest {
   readonly frames?: FrameReader;
 }
 
+export interface StreamRequest extends Omit<HttpRequest, 'asFrame' | 'frames'> {
+  /** Called before each part of a successful response's body. */
+  readonly onHeaders?: (headers: ReadonlyMap<string, string>) => void;
+}
+
 export interface HttpResponse {
   readonly status: number;
   /** Whether this is the stored response to an earlier request with the same idempotency key. */
@@ -64,6 +69,7 @@ export interface SilenceListener {
 }
 
 export class Endpoint {
+  readonly address: string;
   readonly host: string;
   readonly #basePath: string;
   readonly #commonHeaders: string;
@@ -71,6 +77,7 @@ export class Endpoint {
 
   constructor(address: string, options: Omit<ClusterOptions, 'urls'>) {
     const url = new URL(address);
+    this.address = address;
     this.host = url.host;
     this.#basePath = url.pathname.replace(/\/$/, '');
     this.#commonHeaders = linesOf({
@@ -160,19 +167,20 @@ export class Endpoint {
   }
 
   /**
-   * Yields the body of a GET request as it arrives, on a connection of its own, and reads only as fast as the
+   * Yields the body of a response as it arrives, on a connection of its own, and reads only as fast as the
    * caller consumes it. Fails if the node is silent for `silentMs`, not counting the caller's time. For any
    * status but 200, throws the result of `errorOf`.
    */
   async *stream(
-    path: string,
+    request: StreamRequest,
     silentMs: number,
     signal: AbortSignal,
     errorOf: (status: number, body: string, location: string | undefined) => Error,
   ): AsyncGenerator<Buffer> {
     const parser = new ResponseParser();
     const socket = this.#pool.connect();
-    socket.write(this.#encode({ method: 'GET', path }));
+    if (request.isBackground === true) socket.unref();
+    socket.write(this.#encode(request));
     const expire = (): void => void socket.destroy(new Error(`no data for ${silentMs} ms`));
     let cancelTimer = realClock.after(silentMs, expire);
     const unlisten = onAbort(signal, () => socket.destroy(new Error('aborted')));
@@ -181,6 +189,7 @@ export class Endpoint {
         const isComplete = parser.push(data);
         if (parser.status === 200) {
           cancelTimer();
+          request.onHeaders?.(parser.headers);
           yield parser.takeBody();
           cancelTimer = realClock.after(silentMs, expire);
         }

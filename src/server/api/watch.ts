@@ -1,22 +1,37 @@
-/** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts` and `merged-watcher.ts`. */
+/**
+ * `/v1/watch`: changes as server-sent events. See `watch/watcher.ts`, `merged-watcher.ts` and, for `POST`,
+ * `common/shared-watch.ts`.
+ */
 import type { ServerResponse } from 'node:http';
 import type { FastifyReply } from 'fastify';
+import { SHAREABLE_HEADER, SHARED_WATCHERS_MAX, type SharedWatcher } from '../../common/shared-watch.ts';
+import type { Caller } from '../http/admission.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
+import { bytesFrom } from '../http/json-bytes.ts';
 import { takeOver } from '../http/long-responses.ts';
 import { isEventId, logPositionOf, NO_POSITION } from '../watch/event-id.ts';
 import { MERGED_WATCHERS_MAX, WATCHERS_MAX } from '../watch/streams.ts';
-import { Watcher } from '../watch/watcher.ts';
+import { type Interest, Watcher } from '../watch/watcher.ts';
 import { strictObject } from '../json/validation.ts';
 import { MergedWatcher } from './merged-watcher.ts';
 import { KeyOwners } from './owners.ts';
-import { mayRead, requireReadableStore, requirePermission, reserveMemory, type Route } from './route.ts';
-import { DATABASE, having, problems, text } from './schemas.ts';
+import {
+  type ApiServices,
+  mayRead,
+  requireReadableStore,
+  requirePermission,
+  reserveMemory,
+  type Route,
+} from './route.ts';
+import { BYTES, DATABASE, having, listOf, problems, text } from './schemas.ts';
 import { limitParts } from '../../store/limit-errors.ts';
 import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 const EVENTS_TYPE = 'text/event-stream';
 /** Measured heap of an idle watcher, besides its connection and the text of its request. */
 const WATCHER_BYTES: number = 7 * 1024;
+/** The same for each watcher of a shared response, besides its prefix. */
+const SHARED_WATCHER_BYTES: number = 2 * 1024;
 /** With several shards a watcher also has connections to other nodes. */
 const MERGED_WATCHER_BYTES: number = 64 * 1024;
 
@@ -73,39 +88,19 @@ export const watchRoute: Route = {
     return next(null, `event: unavailable\nid: ${id}\ndata: ${String(payload)}\n\n`);
   },
   async serve(caller, services) {
-    const { request, reply, user, users } = caller;
-    const { history, streams, clusterId } = services;
+    const { request, reply, user } = caller;
+    const { history, streams } = services;
     const { key, prefix: given, after, state, reset, previous } = request.query as Query;
     if ((key === undefined) === (given === undefined))
       throw invalidRequest('specify either key or prefix; an empty prefix matches all keys');
-    if (key === undefined) requirePermission(caller, 'scan', '0');
-    else requirePermission(caller, 'get', key);
+    const interest = permittedInterest(caller, key ?? given ?? '', key !== undefined, previous);
     const owners = KeyOwners.of(caller);
-    const watchersMax = owners === null ? WATCHERS_MAX : MERGED_WATCHERS_MAX;
-    if (streams.size >= watchersMax)
-      throw new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.watchers, watchersMax));
-    requireReadableStore(services);
-    reserveMemory(
-      services.memory,
-      reply.raw,
-      owners === null ? WATCHER_BYTES : MERGED_WATCHER_BYTES,
-      'another watcher',
-    );
+    if (owners === null) admit(caller, services, 1, WATCHERS_MAX, WATCHER_BYTES);
+    else admit(caller, services, 1, MERGED_WATCHERS_MAX, MERGED_WATCHER_BYTES);
 
     const id = String(request.headers['last-event-id'] ?? '') || after || (state ? NO_POSITION : null);
     if (id !== null && !isEventId(id))
       throw invalidRequest(`${id} is neither the id of an event nor an index of the log`);
-    const prefix = key ?? given ?? '';
-    const interest = {
-      database: caller.database,
-      prefix,
-      exact: key !== undefined,
-      previous,
-      mayRead: (each: string) => mayRead(caller, each),
-    };
-    // When the user changes, the client has to reconnect and be authorized again.
-    const { rules } = user;
-    const isAdmitted = (): boolean => users.current(user)?.rules === rules;
 
     if (owners !== null) {
       const merged = new MergedWatcher(
@@ -121,23 +116,110 @@ export const watchRoute: Route = {
       await streams.serveMerged({
         watcher: merged,
         response: beginStream(reply),
-        shouldContinue: isAdmitted,
+        shouldContinue: whileAdmitted(caller),
       });
       return reply;
     }
 
-    const moment = id === null ? null : logPositionOf(clusterId, id);
-    const position = id === null ? history.end : moment && history.positionAfter(moment);
+    const position = id === null ? history.end : positionAfter(services, id);
     const isGone = position === null || history.isLost(position, caller.database, previous);
     if (isGone && !reset && id !== NO_POSITION) throw gone(id);
     const watcher = new Watcher(services, interest, position);
-    // When a second shard is added, the client has to reconnect to get a merged stream.
-    const shouldContinue = (): boolean =>
-      isAdmitted() && caller.router.readsLocally(null) && (reset || !watcher.isLost || watcher.position < 0);
-    await streams.serve({ watcher, prefix, response: beginStream(reply), shouldContinue: shouldContinue });
+    const isServed = whileServedLocally(caller);
+    const shouldContinue = (): boolean => isServed() && (reset || !watcher.isLost || watcher.position < 0);
+    await streams.serve({
+      subscriptions: [{ watcher, prefix: interest.prefix, shouldContinue }],
+      isShared: false,
+      response: beginStream(reply.header(SHAREABLE_HEADER, 'true')),
+    });
     return reply;
   },
 };
+
+const SHARED_WATCHER = {
+  prefix: BYTES,
+  exact: { type: 'boolean' },
+  previous: { type: 'boolean' },
+  after: { type: 'string' },
+};
+
+/** Only `connect()` uses this route, so the OpenAPI document does not have it. */
+export const sharedWatchRoute: Route = {
+  method: 'POST',
+  url: '/v1/watch',
+  readsStore: true,
+  schema: {
+    querystring: strictObject({ db: DATABASE }),
+    body: strictObject(
+      {
+        watchers: {
+          ...listOf(strictObject(SHARED_WATCHER, Object.keys(SHARED_WATCHER))),
+          minItems: 1,
+          maxItems: SHARED_WATCHERS_MAX,
+        },
+      },
+      ['watchers'],
+    ),
+  },
+  async serve(caller, services) {
+    const { request, reply } = caller;
+    if (KeyOwners.of(caller) !== null)
+      throw invalidRequest('with several shards, watchers cannot share a response; use GET /v1/watch');
+    const { watchers } = request.body as { watchers: readonly SharedWatcher[] };
+    const isServed = whileServedLocally(caller);
+    let bytes = WATCHER_BYTES;
+    const subscriptions = watchers.map(({ prefix: json, exact, previous, after }) => {
+      const prefix = bytesFrom(json, 'a prefix is neither text nor {"base64": "…"}');
+      const interest = permittedInterest(caller, prefix, exact, previous);
+      const watcher = new Watcher(services, interest, positionAfter(services, after));
+      bytes += SHARED_WATCHER_BYTES + prefix.length;
+      return { watcher, prefix, shouldContinue: () => isServed() && !watcher.isLost };
+    });
+    // The request lives as long as its response.
+    request.body = undefined;
+    admit(caller, services, subscriptions.length, WATCHERS_MAX, bytes);
+    await services.streams.serve({ subscriptions, isShared: true, response: beginStream(reply) });
+    return reply;
+  },
+};
+
+/** Rejects the request unless its user may watch the keys. */
+function permittedInterest(caller: Caller, prefix: string, exact: boolean, previous: boolean): Interest {
+  if (exact) requirePermission(caller, 'get', prefix);
+  else requirePermission(caller, 'scan', '0');
+  return { database: caller.database, prefix, exact, previous, mayRead: (key) => mayRead(caller, key) };
+}
+
+/** Rejects the request unless the node can serve `count` more watchers, which take `bytes` in total. */
+function admit(
+  { reply }: Caller,
+  services: ApiServices,
+  count: number,
+  countMax: number,
+  bytes: number,
+): void {
+  if (services.streams.watchers + count > countMax)
+    throw new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.watchers, countMax));
+  requireReadableStore(services);
+  reserveMemory(services.memory, reply.raw, bytes, 'another watcher');
+}
+
+function positionAfter({ history, clusterId }: ApiServices, id: string): number | null {
+  const moment = logPositionOf(clusterId, id);
+  return moment && history.positionAfter(moment);
+}
+
+/** When the user changes, the client has to reconnect and be authorized again. */
+function whileAdmitted({ user, users }: Caller): () => boolean {
+  const { rules } = user;
+  return () => users.current(user)?.rules === rules;
+}
+
+/** When a second shard is added, the client has to reconnect to get a merged stream. */
+function whileServedLocally(caller: Caller): () => boolean {
+  const isAdmitted = whileAdmitted(caller);
+  return () => isAdmitted() && caller.router.readsLocally(null);
+}
 
 function gone(id: string | null): HttpError {
   return new HttpError(

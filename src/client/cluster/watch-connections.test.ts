@@ -1,0 +1,192 @@
+import { once } from 'node:events';
+import { createServer, request as send, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { pipeline } from 'node:stream';
+import { test, type TestContext } from 'vitest';
+import { folder } from '../../../test/support/resources.ts';
+import { until } from '../../../test/support/wait.ts';
+import { httpUrlOf } from '../../server/addresses.ts';
+import { readConfig } from '../../server/config/read.ts';
+import { startServer } from '../../server/server.ts';
+import { connect, type ConnectOptions } from '../index.ts';
+
+/**
+ * Starts a node behind a proxy. `direct` bypasses the proxy. `beforeShared` can delay a shared request, or
+ * respond to it.
+ */
+async function proxiedNode(
+  { onTestFinished }: TestContext,
+  beforeShared?: (response: ServerResponse) => unknown,
+) {
+  const dataDir = folder(onTestFinished);
+  const node = await startServer(readConfig({ dataDir, port: '0', httpPort: '0', logLevel: 'silent' }, {}));
+  onTestFinished(() => node.stop());
+  const nodeUrl = httpUrlOf(node.httpAddress);
+  const open = { own: new Set<ServerResponse>(), shared: new Set<ServerResponse>() };
+  const started = { own: 0, shared: 0 };
+  const proxy = createServer((request, response) => {
+    const { method, url = '', headers } = request;
+    const kind = url.startsWith('/v1/watch') ? (method === 'POST' ? 'shared' : 'own') : null;
+    if (kind !== null) {
+      started[kind]++;
+      open[kind].add(response.on('close', () => open[kind].delete(response)));
+    }
+    void Promise.resolve(kind === 'shared' && beforeShared?.(response)).then(() => {
+      if (response.headersSent) return;
+      const passed = send(nodeUrl + url, { method, headers, agent: false }, (reply) =>
+        pipeline(reply, response.writeHead(reply.statusCode!, reply.headers), () => {}),
+      );
+      pipeline(request, passed, () => {});
+    });
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => proxy.close().closeAllConnections());
+  const connectTo = async (url: string, options?: ConnectOptions) => {
+    const kv = await connect(url, options);
+    onTestFinished(() => kv.close());
+    return kv;
+  };
+  return {
+    nodeUrl,
+    open,
+    started,
+    direct: await connectTo(nodeUrl),
+    connect: (options?: ConnectOptions) =>
+      connectTo(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, options),
+    connections: (own: number, shared: number) =>
+      until(
+        `${own} watchers have their own connection, beside ${shared} shared ones`,
+        () => open.own.size === own && open.shared.size === shared,
+      ),
+  };
+}
+
+async function take<T>(changes: AsyncIterator<T>, count = 1): Promise<T[]> {
+  const taken: T[] = [];
+  while (taken.length < count) taken.push((await changes.next()).value);
+  return taken;
+}
+
+const set = (key: string, value: string) => ({ type: 'set', key, value });
+const times = <T>(count: number, each: (at: number) => T) =>
+  Array.from({ length: count }, (_, at) => each(at));
+
+test.concurrent('idle watchers share connections, and each gets only its own changes', async (context) => {
+  const { expect } = context;
+  const node = await proxiedNode(context);
+  const kv = await node.connect({ database: 1 });
+  const watchers = await Promise.all(times(300, (at) => kv.watch(`key:${at}`)));
+  const prefixed = await kv.watch({ prefix: 'key:29' }, { previous: true });
+  const key = Buffer.from([0xff, 0, 10]);
+  const binary = await kv.watch({ key }, { buffers: true });
+  await until('they share', () => node.open.own.size <= 1 && node.open.shared.size <= 3);
+
+  await node.direct.set('key:1', 'in another database');
+  for (const value of ['a', 'b']) for (let at = 0; at < 300; at++) await kv.set(`key:${at}`, value);
+  await kv.set(key, Buffer.alloc(20_000, 0xfe));
+  for (const [at, changes] of watchers.entries())
+    expect(await take(changes, 2)).toEqual([set(`key:${at}`, 'a'), set(`key:${at}`, 'b')]);
+  expect((await take(prefixed, 12)).at(-1)).toEqual({ ...set('key:29', 'b'), previous: 'a' });
+  expect(await take(binary)).toEqual([{ type: 'set', key, value: Buffer.alloc(20_000, 0xfe) }]);
+  expect(node.started.own).toBe(302);
+  await kv.close();
+  await node.connections(0, 0);
+});
+
+test.concurrent('a change that arrives while its watcher moves is delivered once', async (context) => {
+  const [requested, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const node = await proxiedNode(context, () => (requested.resolve(), released.promise));
+  const kv = await node.connect();
+  const [a, b] = await Promise.all([kv.watch('a'), kv.watch('b')]);
+  await requested.promise;
+  await kv.set('a', '1');
+  context.expect(await take(a)).toEqual([set('a', '1')]);
+  released.resolve();
+  await node.connections(0, 1);
+  await kv.set('a', '2');
+  await kv.set('b', '3');
+  context.expect([await take(a), await take(b)]).toEqual([[set('a', '2')], [set('b', '3')]]);
+});
+
+test.concurrent('a slow consumer leaves the shared connection, and misses no change', async (context) => {
+  const node = await proxiedNode(context);
+  const kv = await node.connect();
+  const [slow, fast] = await Promise.all([kv.watch('slow'), kv.watch('fast')]);
+  await node.connections(0, 1);
+  const values = times(200, (at) => `${at}`.padEnd(5000));
+  for (const value of values) await kv.set('slow', value);
+  await kv.set('fast', '1');
+  context.expect(await take(fast)).toEqual([set('fast', '1')]);
+  await node.connections(1, 1);
+  context.expect(await take(slow, 200)).toEqual(values.map((value) => set('slow', value)));
+});
+
+test.concurrent('the node stops serving a watcher that has ended', async (context) => {
+  const node = await proxiedNode(context);
+  const kv = await node.connect();
+  const [a, b] = await Promise.all([kv.watch('a'), kv.watch('b')]);
+  await node.connections(0, 1);
+  const [first] = node.open.shared;
+  await a.return?.();
+  await until('the connection is replaced', () => !node.open.shared.has(first!));
+  await kv.set('b', '1');
+  context.expect(await take(b)).toEqual([set('b', '1')]);
+});
+
+test.concurrent('watchers resume after their shared connection has failed', async (context) => {
+  const node = await proxiedNode(context);
+  const kv = await node.connect();
+  const [a, b] = await Promise.all([kv.watch('a'), kv.watch('b')]);
+  await node.connections(0, 1);
+  await kv.set('a', '1');
+  context.expect(await take(a)).toEqual([set('a', '1')]);
+  for (const response of node.open.shared) response.destroy();
+  await kv.set('a', '2');
+  await kv.set('b', '3');
+  context.expect([await take(a), await take(b)]).toEqual([[set('a', '2')], [set('b', '3')]]);
+});
+
+test.concurrent('watchers stay on their connections if a proxy rejects a shared one', async (context) => {
+  const node = await proxiedNode(context, (response) => response.writeHead(405).end());
+  const kv = await node.connect();
+  const [a] = await Promise.all([kv.watch('a'), kv.watch('b')]);
+  await until('it is rejected', () => node.started.shared > 0 && node.open.shared.size === 0);
+  await kv.set('a', '1');
+  context.expect(await take(a)).toEqual([set('a', '1')]);
+  context.expect(node.started).toEqual({ own: 2, shared: 1 });
+});
+
+test.concurrent('mirrors on a shared connection start again when changes are missing', async (context) => {
+  const node = await proxiedNode(context);
+  await (await node.connect({ database: 1 })).set('a:swapped', '1');
+  const kv = await node.connect();
+  await kv.set('a:old', '1');
+  const [mirror] = await Promise.all([kv.mirror('a:'), kv.mirror('b:')]);
+  await node.connections(0, 1);
+  await kv.execute(['SWAPDB', 0, 1]);
+  await until('the mirror has the new keys', () => mirror.has('a:swapped'));
+  context.expect([...mirror.keys()]).toEqual(['a:swapped']);
+});
+
+test.concurrent('a shared connection shows only what its user may read', async (context) => {
+  const { expect } = context;
+  const node = await proxiedNode(context);
+  await node.direct.execute(['ACL', 'SETUSER', 'app', 'on', '>secret', '+@all', '~app:*']);
+  const kv = await node.connect({ user: 'app', password: 'secret' });
+  const [all, one] = await Promise.all([kv.watch({ prefix: '' }), kv.watch('app:a')]);
+  await node.connections(0, 1);
+  await node.direct.set('other', '1');
+  await node.direct.set('app:b', '2');
+  expect(await take(all)).toEqual([set('app:b', '2')]);
+
+  const denied = await fetch(`${node.nodeUrl}/v1/watch`, {
+    method: 'POST',
+    headers: { authorization: `Basic ${btoa('app:secret')}`, 'content-type': 'application/json' },
+    body: JSON.stringify({ watchers: [{ prefix: 'other', exact: true, previous: false, after: '1' }] }),
+  });
+  expect(denied.status).toBe(403);
+
+  await node.direct.execute(['ACL', 'SETUSER', 'app', 'resetkeys']);
+  await node.direct.set('app:a', '3');
+  await expect(one.next()).rejects.toThrow('NOPERM');
+});
