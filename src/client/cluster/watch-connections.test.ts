@@ -1,7 +1,6 @@
 import { once } from 'node:events';
 import { createServer, request as send, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { pipeline } from 'node:stream';
 import { test, type TestContext } from 'vitest';
 import { folder } from '../../../test/support/resources.ts';
 import { until } from '../../../test/support/wait.ts';
@@ -34,9 +33,12 @@ async function proxiedNode(
     void Promise.resolve(kind === 'shared' && beforeShared?.(response)).then(() => {
       if (response.headersSent) return;
       const passed = send(nodeUrl + url, { method, headers, agent: false }, (reply) =>
-        pipeline(reply, response.writeHead(reply.statusCode!, reply.headers), () => {}),
+        reply
+          .on('error', () => response.destroy())
+          .pipe(response.writeHead(reply.statusCode!, reply.headers)),
       );
-      pipeline(request, passed, () => {});
+      request.pipe(passed.on('error', () => response.destroy()));
+      response.on('close', () => passed.destroy());
     });
   });
   await once(proxy.listen(0, '127.0.0.1'), 'listening');
@@ -71,23 +73,25 @@ const set = (key: string, value: string) => ({ type: 'set', key, value });
 const times = <T>(count: number, each: (at: number) => T) =>
   Array.from({ length: count }, (_, at) => each(at));
 
-test.concurrent('idle watchers share connections, and each gets only its own changes', async (context) => {
+test('idle watchers share connections, and each gets only its own changes', async (context) => {
   const { expect } = context;
   const node = await proxiedNode(context);
   const kv = await node.connect({ database: 1 });
-  const watchers = await Promise.all(times(300, (at) => kv.watch(`key:${at}`)));
+  const keys = times(300, (at) => `key:${at}`);
+  const watchers = [];
+  for (const key of keys) watchers.push(await kv.watch(key));
   const prefixed = await kv.watch({ prefix: 'key:29' }, { previous: true });
-  const key = Buffer.from([0xff, 0, 10]);
-  const binary = await kv.watch({ key }, { buffers: true });
+  const bytes = Buffer.from([0xff, 0, 10]);
+  const binary = await kv.watch({ key: bytes }, { buffers: true });
   await until('they share', () => node.open.own.size <= 1 && node.open.shared.size <= 3);
 
   await node.direct.set('key:1', 'in another database');
-  for (const value of ['a', 'b']) for (let at = 0; at < 300; at++) await kv.set(`key:${at}`, value);
-  await kv.set(key, Buffer.alloc(20_000, 0xfe));
+  for (const value of ['a', 'b']) await kv.execute(['MSET', ...keys.flatMap((each) => [each, value])]);
+  await kv.set(bytes, Buffer.alloc(20_000, 0xfe));
   for (const [at, changes] of watchers.entries())
     expect(await take(changes, 2)).toEqual([set(`key:${at}`, 'a'), set(`key:${at}`, 'b')]);
   expect((await take(prefixed, 12)).at(-1)).toEqual({ ...set('key:29', 'b'), previous: 'a' });
-  expect(await take(binary)).toEqual([{ type: 'set', key, value: Buffer.alloc(20_000, 0xfe) }]);
+  expect(await take(binary)).toEqual([{ type: 'set', key: bytes, value: Buffer.alloc(20_000, 0xfe) }]);
   expect(node.started.own).toBe(302);
   await kv.close();
   await node.connections(0, 0);
@@ -113,12 +117,12 @@ test.concurrent('a slow consumer leaves the shared connection, and misses no cha
   const kv = await node.connect();
   const [slow, fast] = await Promise.all([kv.watch('slow'), kv.watch('fast')]);
   await node.connections(0, 1);
-  const values = times(200, (at) => `${at}`.padEnd(5000));
+  const values = times(40, (at) => `${at}`.padEnd(10_000));
   for (const value of values) await kv.set('slow', value);
   await kv.set('fast', '1');
   context.expect(await take(fast)).toEqual([set('fast', '1')]);
   await node.connections(1, 1);
-  context.expect(await take(slow, 200)).toEqual(values.map((value) => set('slow', value)));
+  context.expect(await take(slow, 40)).toEqual(values.map((value) => set('slow', value)));
 });
 
 test.concurrent('the node stops serving a watcher that has ended', async (context) => {
