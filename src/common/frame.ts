@@ -40,12 +40,17 @@ export function commandKeyOf(requestKey: string, index: number): string {
   return `${requestKey}.${index}`;
 }
 
-export function encodeFrame(value: unknown, strings: readonly string[]): Buffer {
+/** `allocate`: returns a buffer of exactly that length. */
+export function encodeFrame(
+  value: unknown,
+  strings: readonly string[],
+  allocate = (bytes: number): Buffer => Buffer.allocUnsafe(bytes),
+): Buffer {
   const json = JSON.stringify(value);
   const jsonBytes = Buffer.byteLength(json);
   let stringBytes = 0;
   for (const { length } of strings) stringBytes += length;
-  const frame = Buffer.allocUnsafe(HEADER_BYTES + jsonBytes + stringBytes);
+  const frame = allocate(HEADER_BYTES + jsonBytes + stringBytes);
   frame.writeUInt32BE(jsonBytes, 0);
   frame.writeUInt32BE(stringBytes, 4);
   let at = HEADER_BYTES + frame.write(json, HEADER_BYTES);

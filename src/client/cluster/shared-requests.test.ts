@@ -1,12 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { createServer, type IncomingMessage, request as send, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { folder } from '../../../test/support/resources.ts';
-import { acceptsFrames, encodeFrame, FRAME_TYPE } from '../../common/frame.ts';
+import { acceptsFrames, encodeCommands, encodeFrame, FRAME_TYPE } from '../../common/frame.ts';
 import { httpUrlOf } from '../../server/addresses.ts';
+import { bufferPool } from '../../server/buffer-pool.ts';
 import { readConfig } from '../../server/config/read.ts';
 import { type RunningServer, startServer } from '../../server/server.ts';
 import { connect, type ConnectOptions } from '../index.ts';
@@ -101,6 +102,21 @@ test('bytes travel as they are, and each long reply has a request of its own', a
   for (const read of await times(3, () => kv.getBuffer('long'))) expect(read?.equals(value)).toBe(true);
   expect(seen).toMatchObject({ shared: 5, single: 0 });
   expect(seen.bytes).toBeLessThan(4.01 * value.length);
+});
+
+test('a long reply that waits for its client is not overwritten by the next one', async () => {
+  const url = httpUrlOf(node.httpAddress);
+  await using kv = await connect(url);
+  const [first, second] = [Buffer.alloc(8_000_000, 1), Buffer.alloc(8_000_000, 2)];
+  await kv.set('first', first);
+  await kv.set('second', second);
+  // A new node keeps no buffers of this size yet, and the socket would take all of a smaller one.
+  bufferPool.trim(Infinity);
+  const headers = { accept: FRAME_TYPE, 'content-type': FRAME_TYPE };
+  const sent = send(`${url}/v1/command`, { method: 'POST', headers, agent: false });
+  const [unread] = await once(sent.end(encodeCommands([['GET', 'first']])), 'response');
+  expect((await kv.getBuffer('second'))?.equals(second)).toBe(true);
+  expect((await buffer(unread)).subarray(-first.length).equals(first)).toBe(true);
 });
 
 test('thousands of writes at once all run once', async () => {

@@ -14,6 +14,7 @@ import {
   SHARED_COMMANDS_MAX,
   type SharedReply,
 } from '../../common/frame.ts';
+import { bufferPool } from '../buffer-pool.ts';
 import { resolve } from '../commands/table.ts';
 import type { JsonReply } from '../json/json-reply.ts';
 import { type Caller, checkPermissions, rejectHttpRequest, Unconfirmed } from './admission.ts';
@@ -122,7 +123,12 @@ export class SharedResponse {
   #flush(): void {
     clearImmediate(this.#flushing);
     this.#flushing = undefined;
-    const frame = encodeFrame(this.#replies, this.#strings);
+    let pooled: Buffer | undefined;
+    const frame = encodeFrame(this.#replies, this.#strings, (bytes) =>
+      bytes < LONG_BYTES
+        ? Buffer.allocUnsafe(bytes)
+        : (pooled = bufferPool.acquire(bytes)).subarray(0, bytes),
+    );
     this.#replies = [];
     this.#strings = [];
     const isLast = this.#missing === 0;
@@ -131,8 +137,10 @@ export class SharedResponse {
     this.#sentBytes += frame.length;
     if (this.#sentBytes >= LONG_BYTES && !socket.destroyed)
       this.#clientOf(response, socket).setResponseBytes(this.#sentBytes);
-    if (isLast) response.end(frame);
-    else response.write(frame);
+    response.write(frame, (error) => {
+      if (!error && pooled !== undefined) bufferPool.release(pooled);
+    });
+    if (isLast) response.end();
   }
 
   /** `length`: of the whole body, if it is known. */
