@@ -32,7 +32,7 @@ const ISOLATED = [
   'src/embedded/{capacity,directory,edges,replay,store,v8-limits}.test.ts',
   'src/server/{log,server}.test.ts',
   'src/server/{cluster,metrics,resp}/*.test.ts',
-  'test/suites/unit/{block-pages,rollback-charges}.test.ts',
+  'test/suites/unit/{block-pages,rollback-charges,stream-heap}.test.ts',
 ];
 /** Only `.ci/full` runs these. */
 const SLOW = '**/*.slow.test.ts';

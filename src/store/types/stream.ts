@@ -42,6 +42,8 @@ export type Trim = {
 /** Memory of a new entry with its share of a node, and of the references to a field and its value. */
 const ENTRY_BYTES = 256;
 const FIELD_BYTES = 16;
+/** How much more heap than an empty collection a stream takes, measured with 1 to 150 entries. */
+const EXTRA_BYTES = 290;
 /** Memory of a fork of `StreamProducers`. */
 const PRODUCERS_FORK_BYTES = 384;
 /** The part of the counted size of groups and producers that the leaves of their trees can take. */
@@ -92,6 +94,11 @@ export class Stream implements Collection {
 
   get savedBytes(): number {
     return Math.max(0, this.#objectBytes - this.#packedBytes);
+  }
+
+  /** A few entries count as objects, although their node takes more. */
+  get uncountedBytes(): number {
+    return EXTRA_BYTES + Math.max(0, this.#packedBytes - this.#objectBytes);
   }
 
   get forkBytes(): number {
