@@ -160,6 +160,34 @@ test.concurrent('watchers stay on their connections if a proxy rejects a shared 
   context.expect(node.started).toEqual({ own: 2, shared: 1 });
 });
 
+test.concurrent('a shared connection stays open if its replacement is rejected', async (context) => {
+  let requests = 0;
+  const node = await proxiedNode(context, (response) => ++requests > 1 && response.writeHead(502).end());
+  const kv = await node.connect();
+  const [a, b] = await Promise.all([kv.watch('a'), kv.watch('b')]);
+  await node.connections(0, 1);
+  await a.return?.();
+  await until('it is rejected', () => node.started.shared > 1 && node.open.shared.size <= 1);
+  await kv.set('b', '1');
+  context.expect(await take(b)).toEqual([set('b', '1')]);
+  context.expect(node.started.own).toBe(2);
+});
+
+test.concurrent('a quiet watcher does not wait for the backlog of a busy one', async (context) => {
+  const node = await proxiedNode(context);
+  const kv = await node.connect();
+  const [busy, quiet] = await Promise.all([kv.watch({ prefix: 'busy:' }), kv.watch('quiet')]);
+  await node.connections(0, 1);
+  let received = 0;
+  const backlog = (async () => {
+    for await (const _ of busy) if (++received === 200) break;
+  })();
+  const before = quiet.next().then(() => received);
+  await kv.execute(['MSET', ...times(200, (at) => [`busy:${at}`, 'x'.repeat(500)]).flat(), 'quiet', '1']);
+  context.expect(await before).toBeLessThan(20);
+  await backlog;
+});
+
 test.concurrent('mirrors on a shared connection start again when changes are missing', async (context) => {
   const node = await proxiedNode(context);
   await (await node.connect({ database: 1 })).set('a:swapped', '1');

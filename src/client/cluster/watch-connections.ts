@@ -23,7 +23,7 @@ const PREFIXES_LENGTH_MAX = 64 * 1024;
  */
 const MOVE_DELAY_MS = 20;
 /** After a node or a proxy has rejected a shared connection, no other is opened for this long. */
-const PAUSE_MS = 60_000;
+const PAUSE_MS = 10_000;
 
 /** Yields the events of one response from the address. */
 export type OpenStream = (request: StreamRequest, signal: AbortSignal) => AsyncIterable<ServerEvent>;
@@ -173,8 +173,8 @@ export class WatchConnections {
     }
   }
 
-  /** Calls `onSettled` when each watcher has either moved or stayed. Never rejects. */
-  async #receiveShared(watchers: readonly Watcher[], onSettled: () => void): Promise<void> {
+  /** Calls `onSettled` when each watcher has either moved or stayed, or on a failure. Never rejects. */
+  async #receiveShared(watchers: readonly Watcher[], onSettled: (hasFailed: boolean) => void): Promise<void> {
     const connection = new Connection();
     /** The watchers without an event so far, with the number of their changes at the start. */
     const moving = new Map(watchers.map((watcher) => [watcher, watcher.changes]));
@@ -197,7 +197,7 @@ export class WatchConnections {
         moving.delete(watcher);
         if (moving.size === 0) {
           connection.closeIfUnused();
-          onSettled();
+          onSettled(false);
         }
       }
       if (watcher.connection !== connection) return;
@@ -209,7 +209,10 @@ export class WatchConnections {
       for await (const event of this.#open(request, connection.end.signal)) {
         if (connection.end.signal.aborted) return;
         if (event.name === 'for') addressed = JSON.parse(event.data) as number[];
-        else for (const index of addressed) deliver(watchers[index] as Watcher, event);
+        else {
+          const copy = copyOf(event);
+          for (const index of addressed) deliver(watchers[index] as Watcher, copy);
+        }
         if (event.name === 'progress') this.#offer(connection);
       }
       throw closedByNode();
@@ -217,7 +220,7 @@ export class WatchConnections {
       if (moving.size === watchers.length) this.#pausedUntil = realClock.now() + PAUSE_MS;
       connection.fail(error);
     } finally {
-      onSettled();
+      onSettled(true);
     }
   }
 
@@ -235,8 +238,10 @@ export class WatchConnections {
       const sources = this.#takeCandidates();
       const watchers = sources.flatMap((source) => [...source.watchers]);
       const isWorthwhile = sources.length > 1 || sources[0]?.hasLostWatchers === true;
-      if (isWorthwhile && realClock.now() >= this.#pausedUntil)
-        await new Promise<void>((resolve) => void this.#receiveShared(watchers, resolve));
+      if (!isWorthwhile || realClock.now() < this.#pausedUntil) continue;
+      const hasFailed = await new Promise<boolean>((resolve) => void this.#receiveShared(watchers, resolve));
+      if (hasFailed) continue;
+      // Those that have stayed are busy, and would keep their old connection open for ever.
       for (const source of sources)
         if (source.hasLostWatchers) for (const watcher of source.watchers) void this.#receiveAlone(watcher);
     }
@@ -256,6 +261,11 @@ export class WatchConnections {
     }
     return taken;
   }
+}
+
+/** The strings of an event keep their whole chunk in memory, with the events of all other watchers. */
+function copyOf({ name, id, data }: ServerEvent): ServerEvent {
+  return { name, id: Buffer.from(id).toString(), data: Buffer.from(data).toString() };
 }
 
 function closedByNode(): Error {

@@ -177,7 +177,9 @@ export const sharedWatchRoute: Route = {
     });
     // The request lives as long as its response.
     request.body = undefined;
-    admit(caller, services, subscriptions.length, WATCHERS_MAX, bytes);
+    services.longResponses.uncountRequest(reply.raw);
+    // These watchers are about to leave other streams, which they must also be able to do at the limit.
+    admit(caller, services, 0, WATCHERS_MAX, bytes);
     await services.streams.serve({ subscriptions, isShared: true, response: beginStream(reply) });
     return reply;
   },
@@ -190,7 +192,7 @@ function permittedInterest(caller: Caller, prefix: string, exact: boolean, previ
   return { database: caller.database, prefix, exact, previous, mayRead: (key) => mayRead(caller, key) };
 }
 
-/** Rejects the request unless the node can serve `count` more watchers, which take `bytes` in total. */
+/** Rejects the request unless the node has room for `count` new watchers, and for `bytes`. */
 function admit(
   { reply }: Caller,
   services: ApiServices,

@@ -6,8 +6,10 @@ import type { ServerResponse } from 'node:http';
 import { type LongResponses, SLICE_BYTES } from '../http/long-responses.ts';
 import { ResponseChunk } from './response-chunk.ts';
 import type { WaitingWatchers, Wake } from './waiting-watchers.ts';
-import type { Keys, Watcher } from './watcher.ts';
+import { type Keys, progressEventOf, type Watcher } from './watcher.ts';
 
+/** Short turns keep the backlogs of busy watchers from delaying a quiet one. */
+const SHARED_TURN_BYTES = 1024;
 const END_EVENT = 'event: end\ndata: {}\n\n';
 /** Clients treat silence as a dead node. */
 const KEEP_ALIVE_COMMENT = ':\n\n';
@@ -48,7 +50,9 @@ export class LocalStream {
   /** Those of them that may have events, in the order of their turns. */
   readonly #awake: Member[];
   /** Set while all watchers wait, so that nothing is being written. */
-  #resume: (() => void) | null = null;
+  #onWork: (() => void) | null = null;
+  /** Whether the next step starts with `progress` for the waiting watchers. */
+  #isProgressDue = false;
   #isClosed = false;
 
   constructor(services: StreamServices, { subscriptions, isShared, response }: StreamRequest) {
@@ -66,24 +70,22 @@ export class LocalStream {
 
   /** Sends `progress`, which is the same for all waiting watchers. Call only between log entries. */
   confirm(progress: string): void {
-    const { socket, chunkedEncoding } = this.response;
-    const canWrite = this.#resume !== null && chunkedEncoding && socket?.writableLength === 0 && this.#isOpen;
-    const idle: number[] = [];
     for (const member of this.#members) {
       const { watcher, wake } = member;
       if (wake !== null) watcher.position = this.#services.keys.history.end;
-      if (wake !== null && canWrite && member.shouldContinue()) {
-        watcher.keepHistory();
-        idle.push(member.index);
-      } else {
-        watcher.confirm();
-        this.#wake(member);
-      }
+      if (wake === null) watcher.confirm();
+      else if (this.#isOpen && member.shouldContinue()) watcher.keepHistory();
+      else this.#wake(member);
     }
-    if (idle.length === 0) return;
-    // Writing the chunk of HTTP/1.1 directly saves the response's bookkeeping, for each idle connection.
-    const text = this.#headFor(idle) + progress;
-    socket?.write(`${text.length.toString(16)}\r\n${text}\r\n`, 'latin1');
+    const { socket, chunkedEncoding } = this.response;
+    if (this.#onWork !== null && chunkedEncoding && socket?.writableLength === 0) {
+      // Writing the chunk of HTTP/1.1 directly saves the response's bookkeeping, for each idle connection.
+      const text = this.#forWaiting(progress);
+      socket.write(`${text.length.toString(16)}\r\n${text}\r\n`, 'latin1');
+    } else {
+      this.#isProgressDue = true;
+      this.#resume();
+    }
   }
 
   /** Makes the next step the last. */
@@ -99,14 +101,14 @@ export class LocalStream {
   async #step(hasTime: () => boolean): Promise<boolean> {
     if (!this.#isOpen) return false;
     const chunk = new ResponseChunk();
-    for (let turns = this.#awake.length; turns > 0 && chunk.length < SLICE_BYTES; turns--) {
-      const member = this.#awake.shift() as Member;
+    if (this.#isProgressDue) chunk.text(this.#forWaiting(progressEventOf(this.#services.keys)));
+    this.#isProgressDue = false;
+    for (let member; chunk.length < SLICE_BYTES && (member = this.#awake.shift()) !== undefined;) {
       const { watcher } = member;
-      if (!member.shouldContinue()) {
-        this.#members = this.#members.filter((each) => each !== member);
-        if (this.#isShared) chunk.text(this.#headFor([member.index]) + END_EVENT);
-      } else if (watcher.needsOrder) {
+      if (!member.shouldContinue()) this.#end(chunk, member);
+      else if (watcher.needsOrder) {
         this.#awake.push(member);
+        if (chunk.length > 0) break;
         await watcher.awaitOrder();
         if (watcher.needsOrder) chunk.text(KEEP_ALIVE_COMMENT);
         break;
@@ -115,15 +117,21 @@ export class LocalStream {
     }
     if (chunk.length > 0) await this.#services.longResponses.write(this.response, chunk.buffers);
     if (this.#members.length === 0) return false;
-    if (this.#awake.length === 0) await new Promise<void>((resolve) => (this.#resume = resolve));
+    if (this.#awake.length === 0 && !this.#isProgressDue)
+      await new Promise<void>((resolve) => (this.#onWork = resolve));
     return true;
   }
 
+  #end(chunk: ResponseChunk, member: Member): void {
+    this.#members = this.#members.filter((each) => each !== member);
+    if (this.#isShared) chunk.text(this.#headFor([member]) + END_EVENT);
+  }
+
   #addEvents(chunk: ResponseChunk, member: Member): void {
-    const events = member.watcher.next();
+    const events = member.watcher.next(this.#isShared ? SHARED_TURN_BYTES : undefined);
     if (events === null) return this.#awaitChange(member);
     this.#awake.push(member);
-    if (events.length > 0) chunk.text(this.#headFor([member.index])).append(events);
+    if (events.length > 0) chunk.text(this.#headFor([member])).append(events);
   }
 
   #awaitChange(member: Member): void {
@@ -131,8 +139,7 @@ export class LocalStream {
       member.wake = null;
       member.watcher.position = position;
       this.#awake.push(member);
-      this.#resume?.();
-      this.#resume = null;
+      this.#resume();
     };
     this.#services.waiting.add(member.prefix, member.wake);
   }
@@ -141,7 +148,17 @@ export class LocalStream {
     if (wake !== null) this.#services.waiting.wake(prefix, wake);
   }
 
-  #headFor(indexes: readonly number[]): string {
-    return this.#isShared ? `event: for\ndata: [${indexes.join()}]\n\n` : '';
+  #resume(): void {
+    this.#onWork?.();
+    this.#onWork = null;
+  }
+
+  #forWaiting(event: string): string {
+    const waiting = this.#members.filter(({ wake }) => wake !== null);
+    return waiting.length === 0 ? '' : this.#headFor(waiting) + event;
+  }
+
+  #headFor(members: readonly Member[]): string {
+    return this.#isShared ? `event: for\ndata: [${members.map(({ index }) => index).join()}]\n\n` : '';
   }
 }

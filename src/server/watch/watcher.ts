@@ -130,9 +130,9 @@ export class Watcher {
 
   /**
    * Returns the next chunk, which may be empty; `null` when everything is sent. Call only between log
-   * entries.
+   * entries. Its changes end with the one that brings it to `bytes`.
    */
-  next(): ResponseChunk | null {
+  next(bytes: number = PIECE_BYTES): ResponseChunk | null {
     const { history, store, clusterId } = this.#keys;
     if (this.isLost) {
       this.position = history.end;
@@ -142,7 +142,7 @@ export class Watcher {
     }
     const mark = this.#mark;
     if (this.isCaughtUp && mark === null) return null;
-    const piece = this.#changes();
+    const piece = this.#changes(bytes);
     if (this.position < history.end) return piece;
     if (this.#unsent !== null) this.#addPage(piece);
     if (this.#unsent !== null || mark === null) return piece;
@@ -150,11 +150,11 @@ export class Watcher {
     return this.#event(piece, mark, eventIdOf(clusterId, store.appliedIndex));
   }
 
-  #changes(): ResponseChunk {
+  #changes(bytes: number): ResponseChunk {
     const { history, clusterId } = this.#keys;
     const [unsent, piece] = [this.#unsent, new ResponseChunk()];
     const end = Math.min(history.end, this.position + PIECE_KEYS);
-    for (; this.position < end && piece.length < PIECE_BYTES; this.position++) {
+    for (; this.position < end && piece.length < bytes; this.position++) {
       if (history.databaseAt(this.position) !== this.#interest.database) continue;
       const key = history.keyAt(this.position);
       if (key !== null && (!this.#wants(key) || (unsent !== null && key >= unsent))) continue;
