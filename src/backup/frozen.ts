@@ -1,8 +1,8 @@
 /** Serializes a point-in-time view of the state in small slices, while writes continue. */
 import { entriesOf, rdbVersionOf } from '../files/export.ts';
-import type { Encoder, Entry } from '../formats/format.ts';
-import { rdbEncoder } from '../formats/rdb/encoder.ts';
+import { rdbChunks } from '../formats/rdb/encoder.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
+import { VERSION } from '../store/rdb/kinds.ts';
 import { flagsOf } from '../store/slots/ranges.ts';
 import { keySlot } from '../store/slots/slot.ts';
 import type { StateMachine } from '../store/state-machine.ts';
@@ -33,11 +33,9 @@ export function freezeState(store: StateMachine): Frozen {
 export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   const view = store.freeze();
   const libraries = [...store.meta.entries('libraries').values()];
-  const encoder = rdbEncoder(store.time, withKeys ? rdbVersionOf(store) : null);
-  const slices = rdbSlices(
-    entriesOf(libraries, withKeys ? keysIn(view, flagsOf(store.shard.slots)) : [], store.time),
-    encoder,
-  );
+  const keys = withKeys ? keysIn(view, flagsOf(store.shard.slots)) : [];
+  const version = withKeys ? rdbVersionOf(store) : VERSION;
+  const slices = rdbChunks(entriesOf(libraries, keys, store.time), store.time, version);
   return {
     next: () => slices.next().value ?? null,
     heldBytes: () => view.heldBytes,
@@ -47,17 +45,4 @@ export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
 
 function* keysIn(view: Iterable<FrozenKey>, owned: Uint8Array): Generator<FrozenKey, void> {
   for (const frozen of view) if (owned[keySlot(frozen.key)] === 1) yield frozen;
-}
-
-function* rdbSlices(entries: Iterable<Entry>, encoder: Encoder): Generator<Buffer, undefined, void> {
-  let [waiting, bytes] = [[encoder.head], 0];
-  for (const entry of entries) {
-    const encoded = encoder.entry(entry);
-    waiting.push(encoded);
-    bytes += encoded.length;
-    if (bytes < SLICE_BYTES) continue;
-    yield Buffer.concat(waiting);
-    [waiting, bytes] = [[], 0];
-  }
-  yield Buffer.concat([...waiting, encoder.end().tail]);
 }

@@ -112,6 +112,7 @@ export async function writeEntries(
           continue;
         }
         written++;
+        if (encoded.length === 0) continue;
         waiting.push(encoded);
         waitingBytes += encoded.length;
         if (waitingBytes < CHUNK_BYTES) continue;

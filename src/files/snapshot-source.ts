@@ -12,7 +12,7 @@ import {
   splitCommand,
 } from '../formats/commands.ts';
 import type { ReadCommand } from '../formats/format.ts';
-import { rdbEncoder } from '../formats/rdb/encoder.ts';
+import { rdbChunks } from '../formats/rdb/encoder.ts';
 import { FormatError, NewerFormatError } from '../store/base/bytes.ts';
 import type { Entry } from '../store/keyspace/entry.ts';
 import { BUCKET_COUNT } from '../store/keyspace/entry-table.ts';
@@ -31,7 +31,6 @@ import { StoreError } from './errors.ts';
 import { entriesOf, rdbVersionOf } from './export.ts';
 import { decodeSnapshotFile } from './snapshot-file.ts';
 
-const CHUNK_BYTES: number = 256 * 1024;
 const KEYS_PER_TURN = 4096;
 
 /** Rejects a snapshot of a node, which has neither the writes in its log nor the keys of other shards. */
@@ -72,21 +71,10 @@ export function readLibrarySnapshot(file: string): Promise<StateMachine> {
 }
 
 export function* asRdb(machine: StateMachine): Generator<Buffer> {
-  const encoder = rdbEncoder(machine.time, rdbVersionOf(machine));
   const frozen = machine.freeze();
   try {
-    let waiting = [encoder.head];
-    let bytes = 0;
-    for (const entry of entriesOf([...machine.meta.entries('libraries').values()], frozen, machine.time)) {
-      const encoded = encoder.entry(entry);
-      waiting.push(encoded);
-      bytes += encoded.length;
-      if (bytes < CHUNK_BYTES) continue;
-      yield Buffer.concat(waiting);
-      waiting = [];
-      bytes = 0;
-    }
-    yield Buffer.concat([...waiting, encoder.end().tail]);
+    const entries = entriesOf([...machine.meta.entries('libraries').values()], frozen, machine.time);
+    yield* rdbChunks(entries, machine.time, rdbVersionOf(machine));
   } finally {
     frozen.close();
   }

@@ -109,7 +109,10 @@ export type Entry =
 export interface Encoder {
   /** The first bytes of the file. */
   readonly head: Buffer;
-  /** The bytes of the next entry. Throws {@link Unrepresentable}. */
+  /**
+   * Adds an entry, and returns the next bytes of the file. An encoder may hold bytes back until a later call.
+   * Throws {@link Unrepresentable}.
+   */
   entry(entry: Entry): Buffer;
   /**
    * Returns the last bytes of the file, and a replacement header if the header contains a number that was not

@@ -9,8 +9,12 @@ import { LEASED_KEY_FIELD, PART } from './parts.ts';
 import { versionFor } from './values.ts';
 
 const ZERO_BYTES: number = 64 * 1024;
-/** Entries share a buffer until it has this size, because allocating one costs more than filling it. */
-const SHARED_BYTES: number = 32 * 1024;
+/**
+ * Entries are returned in chunks of this size, because a buffer for each would cost more than encoding it.
+ * A node encodes a chunk in a fraction of a millisecond.
+ */
+const CHUNK_BYTES: number = 32 * 1024;
+const NO_BYTES = Buffer.alloc(0);
 
 /** Returns the RDB version that a file with these entries needs. */
 export async function versionOfAll(entries: Runs<Entry>): Promise<number> {
@@ -36,15 +40,10 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
     return bytes;
   };
   const head = counted(headOf(fixed ?? VERSION, now));
-  let writer = new ByteWriter(2 * SHARED_BYTES);
+  let writer = new ByteWriter(2 * CHUNK_BYTES);
   return {
     head,
     entry(entry) {
-      if (writer.length >= SHARED_BYTES) {
-        counted(writer.view());
-        writer = new ByteWriter(2 * SHARED_BYTES);
-      }
-      const from = writer.length;
       const database = entry.kind === 'library' ? selected : (entry.database ?? 0);
       if (database !== selected) {
         writer.byte(PART.select);
@@ -53,11 +52,14 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
       writeEntry(writer, entry);
       selected = database;
       needed = Math.max(needed, versionNeeded(entry));
-      return writer.view().subarray(from);
+      if (writer.length < CHUNK_BYTES) return NO_BYTES;
+      const chunk = counted(writer.view());
+      writer = new ByteWriter(2 * CHUNK_BYTES);
+      return chunk;
     },
     end() {
-      counted(writer.view());
-      const end = counted(Buffer.of(PART.end));
+      writer.byte(PART.end);
+      const end = counted(writer.view());
       if (fixed !== null || needed === VERSION)
         return { tail: Buffer.concat([end, checksum.bytes()]), head: null };
       // The header changes, so the checksum must be corrected without reading the file again. A CRC is
@@ -71,6 +73,21 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
       return { tail: Buffer.concat([end, xor(checksum.bytes(), difference.bytes())]), head: newHead };
     },
   };
+}
+
+/** Yields a whole file in chunks. `version`: the RDB version that the entries need. */
+export function* rdbChunks(
+  entries: Iterable<Entry>,
+  now: number,
+  version: number,
+): Generator<Buffer, undefined> {
+  const encoder = rdbEncoder(now, version);
+  yield encoder.head;
+  for (const entry of entries) {
+    const chunk = encoder.entry(entry);
+    if (chunk.length > 0) yield chunk;
+  }
+  yield encoder.end().tail;
 }
 
 function xor(one: Buffer, other: Buffer): Uint8Array {
