@@ -13,8 +13,6 @@ import { readUnsigned } from '../store/rdb/primitives.ts';
 /** Maximum bytes of a record. A longer one could not be stored as a value anyway. */
 export const RECORD_BYTES_MAX: number = MAX_STRING_BYTES + 64 * 1024;
 const FOUND_BYTES = 16;
-/** Fewer bytes are skipped faster one by one than by creating a view. */
-const VIEWED_BYTES_MIN = 24;
 
 const EMPTY: Buffer = Buffer.alloc(0);
 
@@ -141,12 +139,6 @@ export class Cursor extends ByteReader {
   needMore(count: number, what: string): never {
     // oxlint-disable-next-line typescript/only-throw-error -- caught in this file
     throw new NeedMoreBytes(what, this.taken + count);
-  }
-
-  skip(count: number, what: string): void {
-    if (count >= VIEWED_BYTES_MIN) return void this.view(count, what);
-    this.need(count, what);
-    for (let left = count; left > 0; left--) this.byte(what);
   }
 
   u32(what: string): number {

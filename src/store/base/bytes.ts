@@ -239,10 +239,14 @@ export class ByteReader {
     return this.#bytes.toString('latin1', this.#at, this.#at + text.length) === text;
   }
 
-  /** Reads `count` bytes as a view of the input. */
-  view(count: number, what: string): Buffer {
+  skip(count: number, what: string): void {
     if (this.remaining < count) this.short(count, what);
     this.#at += count;
+  }
+
+  /** Reads `count` bytes as a view of the input. */
+  view(count: number, what: string): Buffer {
+    this.skip(count, what);
     return this.#bytes.subarray(this.#at - count, this.#at);
   }
 
