@@ -29,10 +29,14 @@ const SLOTS_BASE_MAX = 0x7fff_ffff;
 const slots = new Int32Array(1 << SLOT_BITS);
 let slotsBase = 0;
 
-/** Hashes the three bytes at `at` to a slot. */
-function slotOf(bytes: Uint8Array, at: number): number {
-  const three = ((bytes[at] ?? 0) << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
-  return ((three >> (24 - SLOT_BITS)) - three * 5) & ((1 << SLOT_BITS) - 1);
+/** Returns the bytes at `at` and after it as one number. */
+function twoAt(bytes: Uint8Array, at: number): number {
+  return ((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0);
+}
+
+/** Hashes three bytes to a slot. */
+function slotOf(three: number): number {
+  return ((three >> (24 - SLOT_BITS)) - Math.imul(three, 5)) & ((1 << SLOT_BITS) - 1);
 }
 
 /**
@@ -69,10 +73,13 @@ export function compress(bytes: Uint8Array, lengthMax: number): Buffer | null {
   let at = 0;
   // Output position. It starts after the control byte of the first piece.
   let to = 1;
+  // A sliding window: each step reads only its last byte.
+  let three = twoAt(bytes, 0);
   while (at < end - 2) {
-    const slot = slotOf(bytes, at);
-    const from = (slots[slot] ?? 0) - base;
-    slots[slot] = base + at;
+    three = ((three & 0xffff) << 8) | (bytes[at + 2] ?? 0);
+    const slot = slotOf(three);
+    const from = ((slots[slot] ?? 0) - base) | 0;
+    slots[slot] = (base + at) | 0;
     // Redis never finds a match at position 0.
     const near = from > 0 && at - from <= DISTANCE_MAX;
     if (
@@ -82,7 +89,8 @@ export function compress(bytes: Uint8Array, lengthMax: number): Buffer | null {
       bytes[from + 2] !== bytes[at + 2]
     ) {
       if (to >= lengthMax) return null;
-      out[to++] = bytes[at++] ?? 0;
+      out[to++] = three >> 16;
+      at++;
       if (++literals === LITERALS_MAX) {
         to = endPiece(out, to, literals) + 1;
         literals = 0;
@@ -104,7 +112,9 @@ export function compress(bytes: Uint8Array, lengthMax: number): Buffer | null {
     at += count;
     if (at >= end - 2) break;
     // Only the last two positions of a match are added to the hash table.
-    for (let before = at - 2; before < at; before++) slots[slotOf(bytes, before)] = base + before;
+    for (let before = at - 2; before < at; before++)
+      slots[slotOf((twoAt(bytes, before) << 8) | (bytes[before + 2] ?? 0))] = base + before;
+    three = twoAt(bytes, at);
   }
   if (to + 3 > lengthMax) return null;
   while (at < end && to < lengthMax) {
