@@ -52,10 +52,9 @@
  */
 import * as zlib from 'node:zlib';
 import { ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
-import { fnv1a } from '../base/fnv.ts';
 import type { Entry, KeyAttributes } from '../keyspace/entry.ts';
 import { isPacked } from '../keyspace/key-table.ts';
-import { PackedEntry } from '../keyspace/packed-entry.ts';
+import type { PackedEntry } from '../keyspace/packed-entry.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
 import { invariant } from '../base/invariant.ts';
@@ -257,7 +256,7 @@ export class SnapshotEncoder {
     const later = [];
     records.truncate(0);
     this.#count += entries.length;
-    for (const entry of inOrder(entries)) {
+    for (const entry of entries) {
       if (isPacked(entry)) {
         if (entry.isText) writePacked(records, entry, this.#hasLeases);
         else this.#writePackedCollection(entry);
@@ -317,32 +316,6 @@ export class SnapshotEncoder {
       }
     if (times !== null) yield* timesPieces(key, times);
   }
-}
-
-/**
- * Sorts the keys of a bucket, because the same state must produce the same snapshot. Sorts by hash, which
- * avoids copying keys that are stored off-heap.
- */
-function inOrder(entries: readonly Entry[]): readonly Entry[] {
-  const count = entries.length;
-  if (count === 1) return entries;
-  const ranks = new Float64Array(count);
-  entries.forEach((entry, at) => {
-    const hash = entry instanceof PackedEntry ? entry.hash : fnv1a(entry.key);
-    ranks[at] = Math.floor((hash >>> 0) / BUCKET_COUNT) * 2 ** 32 + at;
-  });
-  ranks.sort();
-  const sorted: Entry[] = [];
-  for (let at = 0, first = 0; at < count; at++) {
-    const rank = ranks[at] ?? 0;
-    sorted.push(entries[rank >>> 0] as Entry);
-    if (at + 1 < count && (ranks[at + 1] ?? 0) - rank < count) continue;
-    if (first < at)
-      for (const twin of sorted.splice(first).sort((one, other) => (one.key < other.key ? -1 : 1)))
-        sorted.push(twin);
-    first = at + 1;
-  }
-  return sorted;
 }
 
 function varintBytes(value: number): number {

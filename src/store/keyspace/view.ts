@@ -11,6 +11,7 @@ import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
 import { isPacked, type KeyTable } from './key-table.ts';
+import { PackedEntry } from './packed-entry.ts';
 import type { Keyspace, View } from './keyspace.ts';
 import { forkOf, isString } from '../types/value.ts';
 import type { Databases } from './databases.ts';
@@ -29,7 +30,9 @@ export interface FrozenKey {
   readonly image: Image;
 }
 
-/** The keys of a bucket, in no particular order. They must be read before the store is used again. */
+/**
+ * The keys of a bucket, in the same order on every node. They must be read before the store is used again.
+ */
 export interface FrozenBucket {
   readonly database: number;
   readonly entries: readonly Entry[];
@@ -78,7 +81,7 @@ export class KeyspaceView {
     if (bucket !== undefined)
       this.#keys = bucket.entries
         .map((entry) => ({ database: bucket.database, key: entry.key, image: imageOf(entry) }))
-        .sort((one, other) => (one.key < other.key ? 1 : -1));
+        .reverse();
     return this.#keys.at(-1);
   }
 
@@ -151,10 +154,8 @@ class DatabaseView implements View {
 
   takeBucket(): FrozenBucket | undefined {
     if (this.#nextBucket > 0) this.#old?.deleteBucket(this.#nextBucket - 1);
-    while (this.#nextBucket < BUCKET_COUNT) {
+    while ((this.#nextBucket = this.#nextOccupied()) < BUCKET_COUNT) {
       const bucket = this.#nextBucket++;
-      // Fast path for an empty bucket, which most buckets of a small store are.
-      if (this.#table.sizeOf(bucket) + (this.#old?.sizeOf(bucket) ?? 0) === 0) continue;
       const entries = this.#old?.entriesOf(bucket) ?? [];
       this.images -= entries.length;
       for (const image of entries) this.heldBytes -= bytesHeld(image);
@@ -162,10 +163,15 @@ class DatabaseView implements View {
       for (const entry of this.#table.entriesOf(bucket)) if (this.#isUnchanged(entry)) entries.push(entry);
       this.#adopted.delete(bucket);
       this.#left -= entries.length;
-      if (entries.length > 0) return { database: this.#database, entries };
+      if (entries.length > 0) return { database: this.#database, entries: inOrder(entries) };
     }
     invariant(this.#left === 0, `a keyspace view has missed ${this.#left} keys`);
     return undefined;
+  }
+
+  #nextOccupied(): number {
+    const from = this.#nextBucket;
+    return Math.min(this.#table.nextOccupied(from), this.#old?.nextOccupied(from) ?? BUCKET_COUNT);
   }
 
   close(): void {
@@ -225,6 +231,32 @@ class DatabaseView implements View {
     if (this.#old === null || (!this.#hasStaleVersions && isUnshared(entry))) return true;
     return this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }
+}
+
+/**
+ * Sorts the keys of a bucket, because the same state must produce the same snapshot or export. Sorts by hash,
+ * which avoids copying keys that are stored off-heap.
+ */
+function inOrder(entries: readonly Entry[]): readonly Entry[] {
+  const count = entries.length;
+  if (count === 1) return entries;
+  const ranks = new Float64Array(count);
+  entries.forEach((entry, at) => {
+    const hash = entry instanceof PackedEntry ? entry.hash : fnv1a(entry.key);
+    ranks[at] = Math.floor((hash >>> 0) / BUCKET_COUNT) * 2 ** 32 + at;
+  });
+  ranks.sort();
+  const sorted: Entry[] = [];
+  for (let at = 0, first = 0; at < count; at++) {
+    const rank = ranks[at] ?? 0;
+    sorted.push(entries[rank >>> 0] as Entry);
+    if (at + 1 < count && (ranks[at + 1] ?? 0) - rank < count) continue;
+    if (first < at)
+      for (const twin of sorted.splice(first).sort((one, other) => (one.key < other.key ? -1 : 1)))
+        sorted.push(twin);
+    first = at + 1;
+  }
+  return sorted;
 }
 
 /** Without this step, a packed key would take its memory twice after a rollback. */
