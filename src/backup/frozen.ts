@@ -33,7 +33,7 @@ export function freezeState(store: StateMachine): Frozen {
 export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   const view = store.freeze();
   const libraries = [...store.meta.entries('libraries').values()];
-  const keys = withKeys ? keysIn(view, flagsOf(store.shard.slots)) : [];
+  const keys = withKeys ? ownKeys(view, flagsOf(store.shard.slots)) : [];
   const version = withKeys ? rdbVersionOf(store) : VERSION;
   const slices = rdbChunks(entriesOf(libraries, keys, store.time), store.time, version);
   return {
@@ -41,6 +41,10 @@ export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
     heldBytes: () => view.heldBytes,
     close: () => view.close(),
   };
+}
+
+function ownKeys(view: Iterable<FrozenKey>, owned: Uint8Array): Iterable<FrozenKey> {
+  return owned.includes(0) ? keysIn(view, owned) : view;
 }
 
 function* keysIn(view: Iterable<FrozenKey>, owned: Uint8Array): Generator<FrozenKey, void> {
