@@ -16,6 +16,7 @@ import { nullIfMissing } from '../wal/errors.ts';
 import { isForeign } from '../wal/identity.ts';
 import { CLAIM_FILE, CURRENT_NAMES_VERSION } from '../wal/names.ts';
 import { nodeStorage } from '../wal/node-storage.ts';
+import { FIRST_SEGMENT_BYTES } from '../wal/options.ts';
 import { Wal } from '../wal/wal.ts';
 import { writeNumberAfterLoss } from '../store/keyspace/lost-writes.ts';
 import { BackupError } from './errors.ts';
@@ -50,6 +51,8 @@ export async function restoreInto(
   const { wal } = await Wal.open({
     directory,
     fsync: 'always',
+    // The log stays empty, and the node prepares the next segment with its own size.
+    segmentBytes: FIRST_SEGMENT_BYTES,
     usesOldNames: store.format < CURRENT_NAMES_VERSION,
     identity: { clusterId, nodeId: node.id, group: GROUP },
     bootstrap: { hardState: { term: TERM, vote: null, recovering: false }, entries: [] },

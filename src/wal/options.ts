@@ -7,6 +7,8 @@ import type { Bootstrap } from './setup.ts';
 import { alignToSector, type Storage } from './storage.ts';
 
 export const SEGMENT_BYTES_DEFAULT: number = 16 * 1024 * 1024;
+/** A segment of the full size would take a tenth of the start of a new node. */
+export const FIRST_SEGMENT_BYTES: number = 2 ** 20;
 const SEGMENT_BYTES_MIN = DATA_START + 4096;
 /**
  * Maximum size of a batch in bytes, including the record headers. A batch larger than a segment gets a
