@@ -1,6 +1,8 @@
 /**
  * Node ships its built-in modules with compiled code, which V8 rejects if any of its flags differs from the
  * default. With the flags of `own-process.ts`, compiling those modules would take 5 % of a start.
+ * The same holds for `compile-cache.ts`: commands that start with those flags share a cache, and would
+ * reject each other's code unless all load their modules with the defaults.
  */
 import { setFlagsFromString } from 'node:v8';
 

@@ -3,6 +3,7 @@ import { Command, Option } from 'commander';
 import { SETTINGS } from '../../server/config/config.ts';
 import { CliError } from '../../common/cli-error.ts';
 import { httpUrlOf } from '../../server/addresses.ts';
+import { withDefaultFlags } from '../builtin-cache.ts';
 import { jsonOption, optionOf, type PrepareProcess } from '../options.ts';
 import { DEFAULT_ADDRESSES } from '../target/defaults.ts';
 import { type TargetFlags, withTargetOptions } from '../target/options.ts';
@@ -60,7 +61,7 @@ export function backupCommand(prepare: PrepareProcess): Command {
     )
     .action(async (locations: string[], flags: SourceFlags) => {
       const source = await prepareSource(locations, flags, findInstalledNode(locations.length > 0), prepare);
-      const { verify } = await import('./verbs.ts');
+      const { verify } = await withDefaultFlags(() => import('./verbs.ts'));
       await verify(source, backup.opts()).catch(throwCliError);
     });
   backup
@@ -73,7 +74,7 @@ export function backupCommand(prepare: PrepareProcess): Command {
       const location = given ?? backupLocationOf(installed);
       // Only a new process reads NODE_EXTRA_CA_CERTS.
       if (adoptS3Variables([location], installed)) await prepare(null);
-      const { list } = await import('./verbs.ts');
+      const { list } = await withDefaultFlags(() => import('./verbs.ts'));
       await list(location, backup.opts()).catch(throwCliError);
     });
   return backup;
@@ -104,8 +105,8 @@ export function restoreCommand(prepare: PrepareProcess): Command {
       if (mainUrl !== null && shard === null) throw new CliError('--main-url needs --shard');
       const installed = findInstalledNode(locations.length > 0 && flags.dataDir !== undefined);
       const source = await prepareSource(locations, flags, installed, prepare);
-      const { destinationOf } = await import('./destination.ts');
-      const { restore } = await import('./verbs.ts');
+      const { destinationOf } = await withDefaultFlags(() => import('./destination.ts'));
+      const { restore } = await withDefaultFlags(() => import('./verbs.ts'));
       const destination = await destinationOf(flags, installed);
       await restore(source, { ...destination, shard, mainUrl, merges, json: flags.json }).catch(
         throwCliError,
