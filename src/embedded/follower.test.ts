@@ -1,7 +1,9 @@
 /** Two stores on one directory. `test/suites/system/library-processes.test.ts` has them in two processes. */
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { SnapshotDecoder } from '../store/encoding/snapshot-decoder.ts';
+import { StateMachine } from '../store/state-machine.ts';
 import { folder, opened, storeError } from './testing/stores.ts';
 
 const reading = (directory: string) => opened({ directory, readOnly: true, refreshInterval: 0 });
@@ -56,6 +58,32 @@ test('a read-only store waits for the rest of a partly written batch, and report
   await reader.refresh();
   expect(reader.size).toBe(3);
   await expect(reading(folder())).rejects.toEqual(storeError('holds no store', 'INVALID_OPTION'));
+});
+
+test('a long log and a snapshot are read in several turns, and no batch is split', async () => {
+  const [directory, file] = [folder(), join(folder(), 'copy')];
+  const writer = await opened({ directory, sync: 'never' });
+  const reader = await reading(directory);
+  const value = 'v'.repeat(20_000);
+  for (let at = 0; at < 100; at++) await writer.batch().put(`a${at}`, value).put(`b${at}`, value).write();
+  await writer.snapshot(file);
+  await writer.close();
+  const entries = vi.spyOn(StateMachine.prototype, 'applyBatch');
+  const blocks = vi.spyOn(SnapshotDecoder.prototype, 'push');
+  const turns: { entries: number; blocks: number; size: number }[] = [];
+  let immediate = setImmediate(function endTurn() {
+    turns.push({ entries: entries.mock.calls.length, blocks: blocks.mock.calls.length, size: reader.size });
+    for (const spy of [entries, blocks]) spy.mockClear();
+    immediate = setImmediate(endTurn);
+  });
+  onTestFinished(() => {
+    clearImmediate(immediate);
+    for (const spy of [entries, blocks]) spy.mockRestore();
+  });
+  await reader.refresh();
+  await (await opened({ directory })).restore(file);
+  expect(reader.size).toBe(200);
+  expect(turns.filter((turn) => turn.entries > 10 || turn.blocks > 2 || turn.size % 2 === 1)).toEqual([]);
 });
 
 test('a second writer waits for the lock, and a small store leaves a small directory', async () => {

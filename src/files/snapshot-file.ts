@@ -53,14 +53,18 @@ export async function* slices(
   }
 }
 
-/** Loads the blocks of a snapshot file, which may be compressed. `bytes`: their total size. */
+/** Loads the blocks of a snapshot file, which may be compressed, one per turn. `bytes`: their total size. */
 export function decodeAll(
   decoder: SnapshotDecoder,
   blocks: AsyncIterable<Buffer>,
   bytes: number,
   fit: HeapFitCheck,
 ): Promise<void> {
-  return loadSnapshot(decoder, blocks, (read) => fit.check(read / bytes, decoder.bytes), expandBlock);
+  const afterBlock = (read: number): Promise<void> => {
+    fit.check(read / bytes, decoder.bytes);
+    return nextTurn();
+  };
+  return loadSnapshot(decoder, blocks, afterBlock, expandBlock);
 }
 
 /**

@@ -19,7 +19,8 @@ import { scanAfter } from './replay.ts';
 import { DATA_START, isZero, readHead, readRing, type SegmentHead, segmentNames } from './segment.ts';
 import { readBlocks, readFooter, verifySnapshot } from './snapshot-file.ts';
 import { readExactly, SECTOR_BYTES, type Storage, type StorageFile } from './storage.ts';
-import type { LogReader } from './read-only.ts';
+import { type LogReader, REPLAY_BYTES } from './read-only.ts';
+import { nextTurn } from '../time/real-clock.ts';
 
 /** Number of attempts that must find corruption before it is reported. */
 const CORRUPT_READS_MAX = 3;
@@ -191,7 +192,7 @@ export class LogFollower {
     const base = cursor.offset;
     if (base < size && !isZero(await readExactly(file, base, Math.min(size, base + SECTOR_BYTES)))) {
       const bytes = await readExactly(file, base, size);
-      for (let batch; (batch = batchAt(cursor, bytes, base)) !== null;) {
+      for (let batch, pausedAt = base; (batch = batchAt(cursor, bytes, base)) !== null;) {
         const entries = batch.entries.filter(({ index }) => index > cursor.index);
         const { crc, offset, index } = batch.end;
         cursor.offset = batch.next;
@@ -200,6 +201,9 @@ export class LogFollower {
         cursor.chainAt = offset;
         cursor.index = Math.max(cursor.index, index);
         if (entries.length > 0) reader.batch(entries);
+        if (cursor.offset - pausedAt < REPLAY_BYTES) continue;
+        pausedAt = cursor.offset;
+        await nextTurn();
       }
       if (!isZero(bytes.subarray(cursor.offset - base))) await this.#checkEnd(cursor, size);
     }

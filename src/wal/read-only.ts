@@ -17,8 +17,8 @@ import { type OpenMode, type Storage, type StorageFile, withFile } from './stora
 
 /** System error codes that mean that this process has read-only access. */
 const READ_ONLY_CODES: ReadonlySet<unknown> = new Set(['EROFS', 'EACCES', 'EPERM']);
-/** Bytes of log per read during a replay. */
-export const REPLAY_BYTES: number = 8 * 1024 * 1024;
+/** Bytes of log that a replay applies per turn of the event loop, in a few milliseconds. */
+export const REPLAY_BYTES: number = 128 * 1024;
 
 /** Receives the contents of a log, in this order. */
 export interface LogReader {
