@@ -4,6 +4,7 @@ import { type Call, keysOf } from '../store/command.ts';
 import { FORMAT_MAX } from '../store/entry-format.ts';
 import type { Entry } from '../store/keyspace/entry.ts';
 import { callOf } from './calls.ts';
+import { deleteOperation } from './atomic/operation.ts';
 import { Transactions } from './atomic/transactions.ts';
 import { StoreError } from '../files/errors.ts';
 import { pagesOf } from './pages.ts';
@@ -18,6 +19,7 @@ import type { Writer } from './writer.ts';
 import { allowanceOf, readTooLarge } from './capacity.ts';
 import { REQUEST_BYTES_MIN, requestBytes } from '../store/budget.ts';
 import { compareGlob, literalPrefixOf } from '../store/base/glob.ts';
+import { typeOf } from '../store/types/value.ts';
 import { stringBytes } from '../store/base/meter.ts';
 
 export class Core implements Runner<'sync'> {
@@ -86,6 +88,23 @@ export class Core implements Runner<'sync'> {
     const { notifier } = this.parts;
     notifier.listening = true;
     return notifier.index;
+  }
+
+  /** Deletes the keys with the prefix before it returns. Keeps locks, unless the prefix is empty. */
+  async clear(prefix: string): Promise<void> {
+    const { machine, loading, now } = this.parts;
+    for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
+    if (prefix === '') return void (await this.write(() => this.execute(callOf(['FLUSHALL']), false)));
+    const { index } = this;
+    const found = index.search(prefix);
+    await this.writer.applyDeletions(function* () {
+      const entries =
+        found?.values().map((key) => machine.find(key, now())) ?? index.scan(rangeOf(prefix, {}), now);
+      for (const entry of entries)
+        if (entry !== undefined && typeOf(entry.value) !== 'lock') yield deleteOperation(entry.key);
+    });
+    // A caller that waits finds the index ready for its next call.
+    if (found !== null && !this.writer.closed) await index.ready();
   }
 
   /** Returns the reply of KEYS as text. */

@@ -53,6 +53,33 @@ test('the index stays ready after a turnover of keys, a flush and a restore', as
   expect([...store.keys({ limit: 3 })]).toEqual(first);
 });
 
+test('the first clear applies immediately, and builds the index afterwards', async () => {
+  const directory = folder();
+  const store = await filled({ directory });
+  const lease = store.execute(['KVORUM.LEASE', 'GRANT', 60_000]) as number;
+  store.execute(['KVORUM.LOCK', 'k10:lock', lease]);
+  await store.set('k10'.padEnd(2000, 'long'), 'not linked');
+  const matching = store.keys('k10*').filter((key) => key !== 'k10:lock');
+  const changed: string[] = [];
+  store.on('change', (change) => 'key' in change && changed.push(change.key));
+  const cleared = store.clear({ prefix: 'k10' });
+  expect([store.core.index.isReady, store.keys('k10*')]).toEqual([false, ['k10:lock']]);
+  expect(changed).toEqual(matching.sort());
+  void store.set('k10', 'new');
+  await cleared;
+  expect(store.core.index.isReady).toBe(true);
+  await store.flush();
+  for (const each of [store, await opened({ directory, readOnly: true })])
+    expect([...each.keys({ prefix: 'k10' })]).toEqual(['k10', 'k10:lock']);
+});
+
+test('many clears in one turn do not all search the keys', async () => {
+  const store = await filled();
+  const cleared = Array.from({ length: 100 }, (_, at) => store.clear({ prefix: `k${100 + at}` }));
+  expect([store.core.index.isReady, store.keys('k1??*')]).toEqual([true, []]);
+  await Promise.all(cleared);
+});
+
 test('a store with an eviction policy can evict the keys that it has opened or restored', async () => {
   const [directory, file] = [folder(), join(folder(), 'snapshot')];
   const options = { directory, eviction: 'lru', maxEntries: 2 } as const;

@@ -16,6 +16,8 @@ const CHANGES_PER_SLICE = 512;
 const BUILD_SLICE_KEYS = 8192;
 /** Number of keys that a sorted iteration reads from the index at a time. */
 const SCAN_BATCH_SIZE = 64;
+/** Number of searches of all keys that take about as long as one build. */
+const SEARCHES_MAX = 16;
 
 /** An entry that an iteration visits. */
 export interface Visited {
@@ -44,6 +46,8 @@ export class KeyIndex {
   #building: Iterator<void> | null = null;
   #changed: string[] = [];
   #ready: Promise<void> | null = null;
+  /** Searches of all keys since the index was dropped. */
+  #searches = 0;
 
   constructor(machine: StateMachine) {
     this.#machine = machine;
@@ -80,6 +84,7 @@ export class KeyIndex {
     this.#keys = null;
     this.#building = null;
     this.#changed = [];
+    this.#searches = 0;
   }
 
   /** Resolves when the index {@link isReady}. Has the same precondition as {@link scan}. */
@@ -121,6 +126,18 @@ export class KeyIndex {
           yield { key: there.key, value: there.value, plain: isKnownAscii(there) };
       }
     }
+  }
+
+  /**
+   * Returns the current keys with the prefix in order, for a caller that can neither wait for the index nor
+   * block until it is built. Null if a {@link scan} is the better way: the index is complete, or the searches
+   * for lack of it have already cost as much as its build.
+   */
+  search(prefix: string): string[] | null {
+    const machine = this.#machine;
+    const isBuilt = this.#keys !== null && this.#building === null;
+    if (isBuilt || machine.size > V8_LIMITS.arrayLength || ++this.#searches > SEARCHES_MAX) return null;
+    return machine.databases.at(0).table.heapKeysWithPrefix(prefix).sort();
   }
 
   /** Returns the entries of all current keys in order. */

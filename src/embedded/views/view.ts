@@ -1,7 +1,6 @@
 /** The methods that operate on keys. A store itself is the view without a prefix, with text for values. */
 import { toText } from '../../store/base/bytes.ts';
-import { isString, textOf, typeOf } from '../../store/types/value.ts';
-import { callOf } from '../calls.ts';
+import { isString, textOf } from '../../store/types/value.ts';
 import {
   checked,
   checkFunction,
@@ -11,7 +10,7 @@ import {
   wholeMs,
 } from '../../common/arguments.ts';
 import { Batch } from '../atomic/batch.ts';
-import { deleteOperation, keyedCall } from '../atomic/operation.ts';
+import { keyedCall } from '../atomic/operation.ts';
 import { Transaction } from '../atomic/transaction.ts';
 import type { Core } from '../core.ts';
 import { type Visited } from '../scan.ts';
@@ -203,15 +202,7 @@ export class View<V, In = V> extends Keyed<V, In> {
    */
   clear(options?: { prefix: Bytes }): Promise<void>;
   async clear(): Promise<void> {
-    const core = this.#core;
-    const prefix = prefixToClear(this.scope, arguments);
-    const { loading } = core.parts;
-    for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
-    if (prefix === '') return void (await core.write(() => core.execute(callOf(['FLUSHALL']), false)));
-    await core.writer.applyDeletions(function* () {
-      for (const { key, value } of core.visit(prefix, {}, false))
-        if (typeOf(value) !== 'lock') yield deleteOperation(key);
-    });
+    await this.#core.clear(prefixToClear(this.scope, arguments));
   }
 
   /** Sets the time to live to `ttl` milliseconds from now; resolves to whether the key existed. */

@@ -90,6 +90,24 @@ export class EntryTable {
     return entries;
   }
 
+  /** Returns the keys with a non-empty prefix, in no particular order. Reads all keys. */
+  keysWithPrefix(prefix: string): string[] {
+    const keys: string[] = [];
+    const last = prefix.length - 1;
+    const lastByte = prefix.charCodeAt(last);
+    for (const chains of this.#buckets)
+      for (let at = 0; at < chains.length; at++)
+        for (let each = chains[at]; each !== undefined; each = each.next) {
+          const { key } = each;
+          // One byte rules out most keys, without a call.
+          if (key.length > last && key.charCodeAt(last) === lastByte && key.startsWith(prefix))
+            keys.push(key);
+        }
+    for (const others of this.#overflow.values())
+      for (const key of others.keys()) if (key.startsWith(prefix)) keys.push(key);
+    return keys;
+  }
+
   /** Appends the keys that have this hash to `keys`. Slow if their bucket {@link isCrowded}. */
   collectKeys(hash: number, keys: string[]): void {
     const chains = this.#chainsOf(hash);

@@ -111,6 +111,11 @@ export class KeyTable {
     return this.keysBetween(bucket, '', null).sort();
   }
 
+  /** See `EntryTable.keysWithPrefix`. For the library, whose keys are all on the heap. */
+  heapKeysWithPrefix(prefix: string): string[] {
+    return this.#heap.keysWithPrefix(prefix);
+  }
+
   /** Returns the keys of a bucket in the range `[from, end)`, in no particular order. `null`: no end. */
   keysBetween(bucket: number, from: string, end: string | null): string[] {
     const keys: string[] = [];
