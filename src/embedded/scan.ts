@@ -245,9 +245,13 @@ function prefetch(entries: readonly Readonly<Entry>[]): void {
     prefetched[0] = key.length + (typeof value === 'string' ? value.length : 0);
 }
 
+function prefetchKey({ key }: Readonly<Entry>): void {
+  prefetched[0] = key.length;
+}
+
 /** Returns the number of keys before `key`. */
 function rankOf(keys: Tree<Readonly<Entry>>, key: string): number {
-  return keys.countBefore((entry) => entry.key >= key);
+  return keys.countBeforeUncached((entry) => entry.key >= key, prefetchKey);
 }
 
 function byKey(one: Readonly<Entry>, other: Readonly<Entry>): number {

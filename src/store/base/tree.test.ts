@@ -85,6 +85,7 @@ test('ordered operations match a sorted set', async () => {
           const before = sorted.filter((value) => value < probe).length;
           expect(tree.rank(probe)).toBe(before);
           expect(tree.countBefore((value) => value >= probe)).toBe(before);
+          expect(tree.countBeforeUncached((value) => value >= probe, Number)).toBe(before);
           expect(tree.get(probe)).toBe(set.has(probe) ? probe : undefined);
         }
       },

@@ -28,6 +28,8 @@ export const MERGED_MAX = 48;
  * search.
  */
 export const GUESSES_MAX = 8;
+/** Number of elements that a search prefetches together. {@link FANOUT} must be a power of it. */
+const CANDIDATES = 8;
 
 /**
  * The path of the most recent search in any tree: the child index at each level, then the position in the
@@ -211,6 +213,27 @@ export class Tree<E> {
       else low = middle + 1;
     }
     return before + low;
+  }
+
+  /**
+   * Like {@link countBefore}, for elements that are unlikely to be in the CPU cache. In a binary search, each
+   * cache miss waits for the one before. Here, `prefetch` gets several candidates in a row, so that their
+   * misses overlap.
+   */
+  countBeforeUncached(reached: (element: E) => boolean, prefetch: (element: E) => void): number {
+    let before = 0;
+    for (let node = this.#root; ;) {
+      const elements = node.leaf ? node.items : node.firsts;
+      let low = node.leaf ? 0 : 1;
+      for (let stride = FANOUT / CANDIDATES; stride >= 1; stride = Math.floor(stride / CANDIDATES)) {
+        const end = Math.min(elements.length, low + CANDIDATES * stride);
+        for (let at = low + stride - 1; at < end; at += stride) prefetch(elements[at] as E);
+        while (low + stride <= end && !reached(elements[low + stride - 1] as E)) low += stride;
+      }
+      if (node.leaf) return before + low;
+      for (let at = 0; at < low - 1; at++) before += node.counts[at] ?? 0;
+      node = childOf(node, low - 1);
+    }
   }
 
   /** The position that `probe` has or would have. */
