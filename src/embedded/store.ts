@@ -643,9 +643,9 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   /**
    * Writes all current entries, except locks, in a format of another program. Rejects with `INVALID_ARGUMENT`
    * if a key has a lease or the format can't represent an entry; `lossy` leaves such entries out. Overwrites
-   * an existing file only with `replace`. `sorted`: writes the entries in the order of their
-   * keys, for human readers. Sorting blocks the event loop, and rejects with `MEMORY` if the heap has no room
-   * for it. For `csv`, `warning` says how other programs may read the file differently.
+   * an existing file only with `replace`. `sorted`: writes the entries in the order of their keys, for human
+   * readers. Sorting rejects with `MEMORY` if the heap has no room for it. For `csv`, `warning` says how
+   * other programs may read the file differently.
    */
   async export(
     file: string,
