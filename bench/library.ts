@@ -13,31 +13,9 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
 import { parseArgs } from 'node:util';
-import { ClassicLevel } from 'classic-level';
-import { open as openLmdb } from 'lmdb';
-import { open, type Store } from '../src/embedded/index.ts';
-
-type Durability = 'none' | 'process' | 'power';
-
-/** A store under test. A method that returns no promise is done when it returns. */
-interface Subject {
-  get(key: string): string | undefined;
-  set(key: string, value: string): Promise<unknown> | void;
-  batch(pairs: readonly (readonly [string, string])[]): Promise<unknown> | void;
-  /**
-   * Counts the keys with this prefix, and reads each value. Null if the store would have to scan all keys.
-   */
-  scan: ((prefix: string) => number | Promise<number>) | null;
-  close(): Promise<unknown> | void;
-}
-
-interface System {
-  readonly name: string;
-  /** Returns null if the system has no such durability. */
-  open(directory: string, durability: Durability): Promise<Subject | null>;
-}
+import { open } from '../src/embedded/index.ts';
+import { dataOf, type Durability, fill, type Subject, systems } from './embedded-stores.ts';
 
 const KEYS = 100_000;
 /** Too many for the CPU's caches. */
@@ -49,137 +27,8 @@ const { values } = parseArgs({ options: { seconds: { type: 'string', default: '0
 const sampleMs = Number(values.seconds) * 1000;
 const ROUNDS = 5;
 
-/**
- * Returns a flat copy of the string, like those read from files and sockets. V8 keeps a concatenated string
- * as a rope for a while.
- */
-const flatten = (text: string): string => Buffer.from(text, 'latin1').latin1Slice();
-const dataOf = (size: number) => ({
-  size,
-  keys: Array.from({ length: size }, (_, at) => flatten(`user:${String(at).padStart(11, '0')}`)),
-  texts: Array.from({ length: size }, (_, at) => flatten(String(at).padStart(100, 'value '))),
-  /** Every index once, in pseudo-random order. */
-  shuffled: shuffle(size),
-});
 /** The data of the current measure. */
 let data = dataOf(KEYS);
-
-const systems: readonly System[] = [
-  {
-    name: 'Map',
-    open: async (_directory, durability) => {
-      if (durability !== 'none') return null;
-      const map = new Map<string, string>();
-      return {
-        get: (key) => map.get(key),
-        set: (key, value) => void map.set(key, value),
-        batch: (pairs) => {
-          for (const [key, value] of pairs) map.set(key, value);
-        },
-        scan: null,
-        close() {},
-      };
-    },
-  },
-  {
-    name: 'kvorum',
-    open: async (directory, durability) => subjectOf(await openStore(directory, durability), durability),
-  },
-  {
-    name: 'lmdb',
-    open: async (directory, durability) => {
-      const db = openLmdb<string, string>({
-        path: join(directory, 'data'),
-        encoding: 'string',
-        noSync: durability !== 'power',
-        mapSize: 4 * 1024 ** 3,
-      });
-      return {
-        get: (key) => db.get(key),
-        // LMDB groups concurrent writes into one transaction, which is flushed before the promise resolves.
-        set: (key, value) => db.put(key, value),
-        batch: (pairs) =>
-          db.batch(() => {
-            for (const [key, value] of pairs) void db.put(key, value);
-          }),
-        scan: (prefix) => {
-          let count = 0;
-          for (const { value } of db.getRange({ start: prefix, end: `${prefix}\u{10FFFF}` }))
-            if (value !== '') count++;
-          return count;
-        },
-        close: () => db.close(),
-      };
-    },
-  },
-  {
-    name: 'classic-level',
-    open: async (directory, durability) => {
-      const db = new ClassicLevel(join(directory, 'data'));
-      await db.open();
-      const sync = durability === 'power';
-      return {
-        get: (key) => db.getSync(key),
-        set: (key, value) => db.put(key, value, { sync }),
-        batch: (pairs) =>
-          db.batch(
-            pairs.map(([key, value]) => ({ type: 'put', key, value })),
-            { sync },
-          ),
-        scan: async (prefix) => (await db.values({ gte: prefix, lt: `${prefix}\u{10FFFF}` }).all()).length,
-        close: () => db.close(),
-      };
-    },
-  },
-  {
-    name: 'SQLite',
-    open: async (directory, durability) => {
-      const db = new DatabaseSync(join(directory, 'data'));
-      db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = ${durability === 'power' ? 'FULL' : 'OFF'}`);
-      db.exec('CREATE TABLE IF NOT EXISTS entries (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID');
-      const get = db.prepare('SELECT value FROM entries WHERE key = ?');
-      const put = db.prepare(
-        'INSERT INTO entries VALUES (?, ?) ON CONFLICT (key) DO UPDATE SET value = excluded.value',
-      );
-      const range = db.prepare('SELECT value FROM entries WHERE key >= ? AND key < ?');
-      return {
-        get: (key) => get.get(key)?.['value'] as string | undefined,
-        set: (key, value) => void put.run(key, value),
-        batch: (pairs) => {
-          db.exec('BEGIN');
-          for (const [key, value] of pairs) put.run(key, value);
-          db.exec('COMMIT');
-        },
-        scan: (prefix) => range.all(prefix, `${prefix}\u{10FFFF}`).length,
-        close: () => db.close(),
-      };
-    },
-  },
-];
-
-function openStore(directory: string, durability: Durability): Promise<Store> {
-  if (durability === 'none') return open();
-  return open({ directory, sync: durability === 'power' ? 'always' : 'interval' });
-}
-
-function subjectOf(store: Store, durability: Durability): Subject {
-  return {
-    get: (key) => store.get(key),
-    // Not awaited, because the write need not survive.
-    set: (key, value) => (durability === 'none' ? void store.set(key, value) : store.set(key, value)),
-    batch: (pairs) => {
-      const batch = store.batch();
-      for (const [key, value] of pairs) batch.put(key, value);
-      return batch.write();
-    },
-    scan: (prefix) => {
-      let count = 0;
-      for (const value of store.values({ prefix })) if (value !== '') count++;
-      return count;
-    },
-    close: () => store.close(),
-  };
-}
 
 // --- Measuring ---------------------------------------------------------------------------------------------
 
@@ -359,36 +208,15 @@ async function alone(entries: number, log: (line: string) => void): Promise<void
   log(`${entries.toLocaleString('en')} entries of 16 + 100 bytes`);
   const each = Math.round((memory() - before - empty) / entries);
   log(`  ${each} bytes of memory each, and ${Math.round(empty / 1024)} KiB for the store itself`);
-  let longest = 0;
-  let last = performance.now();
-  const ticker = setInterval(() => {
-    longest = Math.max(longest, performance.now() - last);
-    last = performance.now();
-  }, 1);
   const from = performance.now();
   const { bytes } = await store.snapshot();
-  const ms = performance.now() - from;
-  clearInterval(ticker);
-  log(
-    `  snapshot: ${Math.round(ms)} ms, ${bytes} bytes; the loop was held for ${Math.round(longest)} ms at most`,
-  );
+  log(`  snapshot: ${Math.round(performance.now() - from)} ms, ${bytes} bytes`);
   await store.close();
   const opening = performance.now();
   store = await open(directory);
   log(`  open, from the snapshot: ${Math.round(performance.now() - opening)} ms`);
   await store.close();
   await rm(directory, { recursive: true });
-}
-
-async function fill(store: Store, entries: number): Promise<void> {
-  for (let at = 0; at < entries; at += MANY) {
-    for (let each = at; each < at + MANY; each++)
-      void store.set(
-        flatten(`user:${String(each).padStart(11, '0')}`),
-        flatten(String(each).padStart(100, 'value ')),
-      );
-    await store.flush();
-  }
 }
 
 // --- Comparison with the other systems ---------------------------------------------------------------------
@@ -436,18 +264,4 @@ function memory(): number {
   collectGarbage();
   const { heapUsed, external } = process.memoryUsage();
   return heapUsed + external;
-}
-
-/** Every number below `count` once, the same order in every run. */
-function shuffle(count: number): Int32Array {
-  const order = Int32Array.from({ length: count }, (_, at) => at);
-  let seed = 1;
-  for (let at = count - 1; at > 0; at--) {
-    seed = (Math.imul(seed, 1103515245) + 12345) & 0x7fffffff;
-    const other = seed % (at + 1);
-    const kept = order[at] ?? 0;
-    order[at] = order[other] ?? 0;
-    order[other] = kept;
-  }
-  return order;
 }

@@ -44,6 +44,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
     programs: {
       '': 'bench/main.ts',
       applications: 'bench/applications/main.ts',
+      blocking: '--expose-gc bench/blocking.ts',
       changes: 'bench/changes.ts',
       commands: 'bench/commands/main.ts',
       'durable-jobs': 'bench/durable-jobs/main.ts',

@@ -1,10 +1,10 @@
 /**
- * The command `npm run bench -- interfaces` measures the CPU time of `connect()`, Pub/Sub and the tools for
- * data, on a small input and on one that is 100 times larger. The method is in
+ * The command `npm run bench -- interfaces` measures the CPU time of `connect()`, Pub/Sub, the tools for data
+ * and the library, on a small input and on one that is 100 times larger. The method is in
  * docs/internals/benchmarking.md. The table goes to stdout, and progress to stderr.
  *
  * ```
- * --redis8 PATH    a redis-server 8.4 or later, with redis-cli beside it; the peer of all but connect()
+ * --redis8 PATH    a redis-server 8.4 or later, with redis-cli beside it; the peer of Pub/Sub and the tools
  * --match REGEX    cases by name
  * --rounds N       the number of rounds (3)
  * --seconds N      the duration of a measurement that repeats its work (0.5)
@@ -16,6 +16,7 @@ import { short, table } from '../report/text.ts';
 import { median } from '../results.ts';
 import type { Case } from './case.ts';
 import { clientCases } from './client.ts';
+import { libraryCases } from './library.ts';
 import { operationCases } from './operations.ts';
 import { pubSubCases } from './pub-sub.ts';
 
@@ -31,7 +32,12 @@ const options = optionsOf({
 const { redis8 } = options;
 const rounds = Math.ceil(positive('rounds', options.rounds));
 const [seconds, scale] = [positive('seconds', options.seconds), positive('scale', options.scale)];
-const all = [...clientCases(seconds), ...pubSubCases(seconds, redis8), ...operationCases(redis8)];
+const all = [
+  ...clientCases(seconds),
+  ...pubSubCases(seconds, redis8),
+  ...operationCases(redis8),
+  ...libraryCases(seconds),
+];
 const cases = matching(options.match, all, ({ name }) => name);
 const redis =
   redis8 === undefined ? 'no Redis (see --redis8)' : `Redis ${redisVersionAt('--redis8', redis8)}`;

@@ -65,11 +65,16 @@ test('the memory benchmark runs the operations of every shape', async () => {
 test.runIf(process.platform === 'linux')(
   'the benchmark of interfaces measures each kind of case',
   async () => {
-    const tiny = '--rounds 1 --seconds 0.01 --scale 0.001 --match (get,.50|last.10|Sub,.1|restore)';
+    const tiny = '--rounds 1 --seconds 0.01 --scale 0.001 --match (get,.50|last.10|Sub,.1|restore|clear.10)';
     const printed = await run(process.execPath, argumentsOf(`interfaces/main.ts ${tiny}`));
-    expect(printed.match(/; \d+ \w+ +\| \d/g)).toHaveLength(4);
+    expect(printed.match(/; \d+ \w+ +\| \d/g)).toHaveLength(5);
   },
 );
+
+test('the benchmark of blocking measures each call', async () => {
+  const printed = await run(process.execPath, argumentsOf('blocking.ts --keys 100'));
+  expect(printed).toMatch(/\| connect: mirror +\| \d/);
+});
 
 test('the eviction benchmark reports each load under each policy', async () => {
   const printed = await run(process.execPath, argumentsOf('memory/main.ts --eviction --keys 200'));
