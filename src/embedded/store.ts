@@ -282,7 +282,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * holds another type.
    */
   get(key: Bytes): string | undefined {
-    if (arguments.length > 1) checkNoMore('get', arguments[1], 'a view has an encoding');
+    if (arguments.length > 1) checkNoMore('get', arguments[1], 'use getBuffer, or a view with an encoding');
     if (typeof key === 'string' && this.#parts.order === null && !this.#writer.closed) {
       const { texts } = this.#parts.notifier;
       const cached = texts.get(key);

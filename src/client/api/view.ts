@@ -87,7 +87,7 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Resolves to the value of a string; `undefined` if the key does not exist. */
   async get(key: Bytes): Promise<V | undefined> {
-    checkNoMore('get', arguments[1], 'a view has an encoding');
+    checkNoMore('get', arguments[1], 'use getBuffer, or a view with an encoding');
     const stored = this.#key(key);
     const value = await this.#session.command(['GET', stored]);
     return typeof value === 'string' ? this.scope.codec.decode(value, stored) : undefined;

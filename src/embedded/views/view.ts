@@ -77,7 +77,7 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Returns the value, newly decoded; `undefined` if the key does not exist. */
   get(key: Bytes): V | undefined {
-    checkNoMore('get', arguments[1], 'a view has an encoding');
+    checkNoMore('get', arguments[1], 'use getBuffer, or a view with an encoding');
     const stored = this.#key(key);
     const entry = this.#core.use(stored);
     return entry && this.scope.codec.decode(stringOf(entry.value), stored);
