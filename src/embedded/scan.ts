@@ -14,6 +14,8 @@ import { nextTurn } from '../time/real-clock.ts';
 const CHANGES_PER_SLICE = 512;
 /** Number of keys that one slice of a build reads, sorts or appends, in a few milliseconds. */
 const BUILD_SLICE_KEYS = 8192;
+/** V8 makes a slow dictionary of a new array that is longer. */
+const PREALLOCATED_KEYS_MAX: number = 2 ** 25;
 /** Number of keys that a sorted iteration reads from the index at a time. */
 const SCAN_BATCH_SIZE = 64;
 /** Number of searches of all keys that take about as long as one build. */
@@ -169,16 +171,20 @@ export class KeyIndex {
 
   /** Keys that are created or deleted meanwhile may be wrong in the result; they are in `#changed`. */
   *#fill(keys: Tree<Readonly<Entry>>): Generator<void> {
-    const entries: Readonly<Entry>[] = [];
-    const names: string[] = [];
+    // A full store leaves the heap no room for the spare capacity and the copies of growing arrays.
+    const length = Math.min(this.#machine.size, PREALLOCATED_KEYS_MAX);
+    // oxlint-disable-next-line unicorn/no-new-array -- filling them first would block
+    const [entries, names] = [new Array<Readonly<Entry>>(length), new Array<string>(length)];
     let [bucket, read] = [0, 0];
-    while (bucket < BUCKET_COUNT && entries.length < V8_LIMITS.arrayLength)
+    while (bucket < BUCKET_COUNT && read < V8_LIMITS.arrayLength)
       for (const entry of this.#machine.entriesOf(bucket++)) {
-        entries.push(entry);
-        names.push(entry.key);
+        entries[read] = entry;
+        names[read] = entry.key;
         if (++read % BUILD_SLICE_KEYS === 0) yield;
       }
+    names.length = read;
     const order = yield* orderByBytes(names, BUILD_SLICE_KEYS);
+    names.length = 0;
     for (let at = 0; at < order.length;) {
       keys.push(entries[order[at] ?? 0] as Entry);
       if (++at % BUILD_SLICE_KEYS === 0) yield;

@@ -150,3 +150,16 @@ test('an LRU cache of tiny entries survives the growth of its index on a full he
     console.log(store.size > 300_000);`;
   expect(outputOf("{ eviction: 'lru' }", body, 124)).toBe('true');
 });
+
+test.each(["await store.clear({ prefix: 'k999' })", "store.keys({ prefix: 'k999' }).next()"])(
+  'a heap that tiny entries have filled has room to sort their keys for %s',
+  (call) => {
+    const body = `
+    for (let at = 0; store.size === at; at++) await store.set('k' + at, 'v').catch(() => {});
+    // The application needs a part of the rest.
+    globalThis.other = new Array(400_000).fill(0);
+    ${call};
+    console.log(store.size > 300_000);`;
+    expect(outputOf('{}', body)).toBe('true');
+  },
+);
