@@ -15,7 +15,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { CorruptError, GoneError, NameTakenError, UnrestorableTailError } from '../wal/errors.ts';
 import { freeBytesSync } from '../wal/file-system-space.ts';
 import { IDENTITY_FILE, isLogFile } from '../wal/names.ts';
-import { readDirectory, REPLAY_BYTES } from '../wal/read-only.ts';
+import { readDirectory, REPLAY_BYTES, replayInTurns } from '../wal/read-only.ts';
 import { type Reservation, SpaceBudget, THROTTLE_MS } from '../wal/space-budget.ts';
 import { type Identity, Wal, WalError, type WalOptions } from '../wal/wal.ts';
 import { StoreError } from '../files/errors.ts';
@@ -195,7 +195,7 @@ export class Journal {
     let next = Math.max(machine.appliedIndex + 1, this.#wal.firstIndex);
     while (next <= this.#wal.lastIndex) {
       const entries = await this.#wal.read(asIndex(next), this.#wal.lastIndex, REPLAY_BYTES);
-      replay.apply(machine, entries);
+      await replayInTurns(entries, (some) => replay.apply(machine, some));
       for (const { payload } of entries) this.#entryBytes += payload.length;
       next += entries.length;
       fit.check(next / (this.#wal.lastIndex + 1), machine.bytes);

@@ -19,7 +19,7 @@ import { scanAfter } from './replay.ts';
 import { DATA_START, isZero, readHead, readRing, type SegmentHead, segmentNames } from './segment.ts';
 import { readBlocks, readFooter, verifySnapshot } from './snapshot-file.ts';
 import { readExactly, SECTOR_BYTES, type Storage, type StorageFile } from './storage.ts';
-import { type LogReader, REPLAY_BYTES } from './read-only.ts';
+import { type LogReader, REPLAY_TURN_BYTES } from './read-only.ts';
 import { nextTurn } from '../time/real-clock.ts';
 
 /** Number of attempts that must find corruption before it is reported. */
@@ -201,7 +201,7 @@ export class LogFollower {
         cursor.chainAt = offset;
         cursor.index = Math.max(cursor.index, index);
         if (entries.length > 0) reader.batch(entries);
-        if (cursor.offset - pausedAt < REPLAY_BYTES) continue;
+        if (cursor.offset - pausedAt < REPLAY_TURN_BYTES) continue;
         pausedAt = cursor.offset;
         await nextTurn();
       }

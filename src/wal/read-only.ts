@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import { types } from 'node:util';
 import { asIndex, type Entry } from '../raft/types.ts';
+import { nextTurn } from '../time/real-clock.ts';
 import { ioError, WalError } from './errors.ts';
 import { examine } from './examine.ts';
 import { checkOwner, type Owner } from './identity.ts';
@@ -17,8 +18,10 @@ import { type OpenMode, type Storage, type StorageFile, withFile } from './stora
 
 /** System error codes that mean that this process has read-only access. */
 const READ_ONLY_CODES: ReadonlySet<unknown> = new Set(['EROFS', 'EACCES', 'EPERM']);
+/** Bytes of log per read during a replay. */
+export const REPLAY_BYTES: number = 8 * 1024 * 1024;
 /** Bytes of log that a replay applies per turn of the event loop, in a few milliseconds. */
-export const REPLAY_BYTES: number = 128 * 1024;
+export const REPLAY_TURN_BYTES: number = 128 * 1024;
 
 /** Receives the contents of a log, in this order. */
 export interface LogReader {
@@ -85,8 +88,22 @@ async function readLocked(
   const { index } = log;
   let next = Math.max(index.first, (snapshot?.index ?? 0) + 1);
   for (let range; (range = index.find(asIndex(next), index.last, REPLAY_BYTES)) !== null;) {
-    reader.batch(await readEntries(storage, directory, range));
+    await replayInTurns(await readEntries(storage, directory, range), (entries) => reader.batch(entries));
     next += range.records.length;
+  }
+}
+
+export async function replayInTurns(
+  entries: readonly Entry[],
+  apply: (some: readonly Entry[]) => void,
+): Promise<void> {
+  let [start, bytes] = [0, 0];
+  for (const [at, { payload }] of entries.entries()) {
+    bytes += payload.length;
+    if (bytes < REPLAY_TURN_BYTES && at < entries.length - 1) continue;
+    if (start > 0) await nextTurn();
+    apply(entries.slice(start, at + 1));
+    [start, bytes] = [at + 1, 0];
   }
 }
 
