@@ -112,17 +112,19 @@ test.concurrent('a change that arrives while its watcher moves is delivered once
   context.expect([await take(a), await take(b)]).toEqual([[set('a', '2')], [set('b', '3')]]);
 });
 
-test.concurrent('a slow consumer leaves the shared connection, and misses no change', async (context) => {
+test.concurrent('a slow consumer leaves a shared connection after megabytes, and misses no change', async (context) => {
   const node = await proxiedNode(context);
   const kv = await node.connect();
   const [slow, fast] = await Promise.all([kv.watch('slow'), kv.watch('fast')]);
   await node.connections(0, 1);
-  const values = times(40, (at) => `${at}`.padEnd(10_000));
-  for (const value of values) await kv.set('slow', value);
-  await kv.set('fast', '1');
-  context.expect(await take(fast)).toEqual([set('fast', '1')]);
+  const values = times(12, (at) => `${at}`.padEnd(1_000_000));
+  for (const [at, value] of values.entries()) {
+    await node.direct.execute(['MSET', 'slow', value, 'fast', at]);
+    context.expect(await take(fast)).toEqual([set('fast', `${at}`)]);
+    if (at === 6) context.expect(node.started.own).toBe(2);
+  }
   await node.connections(1, 1);
-  context.expect(await take(slow, 40)).toEqual(values.map((value) => set('slow', value)));
+  context.expect(await take(slow, 12)).toEqual(values.map((value) => set('slow', value)));
 });
 
 test.concurrent('the node stops serving a watcher that has ended', async (context) => {

@@ -15,6 +15,11 @@ import type { ServerEvent } from './server-events.ts';
 
 /** The unread data of a watcher at which it stops receiving. */
 const QUEUE_LENGTH_MAX = 64 * 1024;
+/**
+ * On a shared connection, it continues until all watchers have this much, which replaces the buffers of its
+ * socket. Leaving sooner would need changes that the node may no longer have.
+ */
+const SHARED_QUEUES_LENGTH_MAX = 8 * 1024 * 1024;
 /** The limit for all prefixes of a shared connection, well below the body limits of proxies. */
 const PREFIXES_LENGTH_MAX = 64 * 1024;
 /**
@@ -38,6 +43,12 @@ class Connection {
   readonly end = new AbortController();
   /** Whether the node still sends events for watchers that have left. */
   hasLostWatchers = false;
+
+  get isFull(): boolean {
+    let length = 0;
+    for (const { queuedLength } of this.watchers) length += queuedLength;
+    return length >= SHARED_QUEUES_LENGTH_MAX;
+  }
 
   remove(watcher: Watcher): void {
     this.watchers.delete(watcher);
@@ -63,8 +74,8 @@ class Watcher {
   changes = 0;
   /** Null once the watcher has ended. */
   connection: Connection | null = null;
+  queuedLength = 0;
   #queue: ServerEvent[] = [];
-  #queuedLength = 0;
   #failure: { readonly error: unknown } | null = null;
   #onEvent: (() => void) | null = null;
   #onRoom: (() => void) | null = null;
@@ -75,7 +86,7 @@ class Watcher {
   }
 
   get isFull(): boolean {
-    return this.#queuedLength >= QUEUE_LENGTH_MAX;
+    return this.queuedLength >= QUEUE_LENGTH_MAX;
   }
 
   moveTo(connection: Connection | null): void {
@@ -89,7 +100,7 @@ class Watcher {
     this.after = event.id;
     if (event.name !== 'progress' && event.name !== 'ready') this.changes++;
     if (event.name === 'progress' && this.#queue.at(-1)?.name === 'progress') this.#queue.pop();
-    else this.#queuedLength += event.data.length + event.id.length;
+    else this.queuedLength += event.data.length + event.id.length;
     this.#queue.push(event);
     this.#onEvent?.();
   }
@@ -113,7 +124,7 @@ class Watcher {
     }
     const events = this.#queue;
     this.#queue = [];
-    this.#queuedLength = 0;
+    this.queuedLength = 0;
     this.#onEvent = null;
     this.#onRoom?.();
     this.#onRoom = null;
@@ -201,7 +212,7 @@ export class WatchConnections {
         }
       }
       if (watcher.connection !== connection) return;
-      if (isEnd || watcher.isFull) void this.#receiveAlone(watcher);
+      if (isEnd || (watcher.isFull && connection.isFull)) void this.#receiveAlone(watcher);
       else watcher.push(event);
     };
     try {
