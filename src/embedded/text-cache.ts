@@ -3,14 +3,19 @@
  * store hashes every character again, which is most of the cost of a read in a small store.
  */
 import type { Bytes } from '../common/text.ts';
+import { heapBytes } from '../memory/heap.ts';
 
-/** About 5 MB. A full cache takes no further keys, so its benefit fades as the store grows. */
-const KEYS_MAX = 128 * 1024;
-/** In a larger store, the misses would cost more than the hits save. */
-const STORE_KEYS_MAX = 3 * KEYS_MAX;
+/**
+ * A larger store has no cache, because a `Map` of that size blocks for tens of milliseconds when it grows. A
+ * cache of only some keys would lose more in its misses than it saves in its hits.
+ */
+const STORE_KEYS_MAX = 512 * 1024;
+/** A key takes up to 56 bytes of the cache, which is then less than 3 % of the heap. */
+const HEAP_BYTES_PER_KEY = 2048;
 
 export class TextCache {
   readonly #texts = new Map<Bytes, string>();
+  readonly #storeKeysMax = Math.min(STORE_KEYS_MAX, heapBytes() / HEAP_BYTES_PER_KEY);
 
   get(key: Bytes): string | undefined {
     return this.#texts.size === 0 ? undefined : this.#texts.get(key);
@@ -18,8 +23,8 @@ export class TextCache {
 
   /** Key and text must be ASCII, and must not expire. */
   add(key: string, text: string, storeKeys: number): void {
-    if (storeKeys > STORE_KEYS_MAX) this.clear();
-    else if (this.#texts.size < KEYS_MAX) this.#texts.set(key, text);
+    if (storeKeys > this.#storeKeysMax) this.clear();
+    else this.#texts.set(key, text);
   }
 
   changed(key: string): void {
