@@ -7,7 +7,7 @@ import { connect as connectSecurely } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { DELAY_MS, PAUSE_MS } from '../../../src/server/abandonment/interruptions.ts';
 import { Links } from '../../support/faults/links.ts';
-import { type NodeProcess, scrape } from '../../support/nodes/cluster.ts';
+import { isReady, type NodeProcess, scrape } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { connectTo, emptyCluster, folder, startProcessCluster } from '../../support/resources.ts';
 import { call, encode } from '../../support/resp-client.ts';
@@ -99,6 +99,7 @@ test.each([
     const cluster = emptyCluster(['--proxy']);
     for (const node of await cluster.addPeers(3)) node.nodeArgs = [SUSPENDED];
     await cluster.launchAll();
+    for (const node of cluster.nodes) await until(`${node.id} to be ready`, () => isReady(node));
     const victim = await cluster[role]();
     await expectPauseToLoseNothing(
       victim,
