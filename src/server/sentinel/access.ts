@@ -10,6 +10,7 @@ import { denialText } from '../access/permission.ts';
 import type { User } from '../access/users.ts';
 import { WRONG_PASSWORD } from '../commands/connection.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
+import { upToDate } from '../engine/read-round.ts';
 import { clusterDown, ERRORS, errorText } from '../errors.ts';
 import type { SentinelClient, SentinelContext } from './context.ts';
 
@@ -48,7 +49,7 @@ export function mayLookUp(client: SentinelClient): boolean {
 export async function failoverDenial(client: SentinelClient): Promise<string | null> {
   const { users, clientPort } = client.sentinel;
   const isFresh = await Promise.race([
-    new Promise<boolean>((resolve) => clientPort.engine.whenFresh(() => resolve(true))),
+    upToDate(clientPort.engine, 'lease'),
     sleep(LEADER_WAIT_MS, false, { ref: false }),
   ]);
   if (!isFresh) return clusterDown();
