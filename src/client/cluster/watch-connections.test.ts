@@ -113,7 +113,9 @@ test.concurrent('a change that arrives while its watcher moves is delivered once
 });
 
 test.concurrent('a slow consumer leaves a shared connection after megabytes, and misses no change', async (context) => {
-  const node = await proxiedNode(context);
+  // Replacing the shared connection during a change would give `fast` a connection of its own too.
+  let requests = 0;
+  const node = await proxiedNode(context, (response) => ++requests > 1 && response.writeHead(404).end());
   const kv = await node.connect();
   const [slow, fast] = await Promise.all([kv.watch('slow'), kv.watch('fast')]);
   await node.connections(0, 1);
