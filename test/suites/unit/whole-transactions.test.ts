@@ -25,10 +25,12 @@ const COMMANDS: readonly DataCommand[] = [
 ].filter(({ flags, absent }) => !flags.includes('no_multi') && absent !== true);
 const PREVIEW: Call = { command: rollbackCommand, args: [rollbackCommand.name, 'preview'] };
 const AMPLE = 2 ** 30;
+/** Short, because every digest hashes it. */
+const PADDING = 'x'.repeat(8192);
 /**
  * Uses up the memory that every request gets, so that any later command can be the one to exceed its budget.
  */
-const MEMORY_PADDING = call('GET', 'padding');
+const MEMORY_PADDING = call('MGET', ...Array<string>(REQUEST_BYTES_MIN / PADDING.length).fill('padding'));
 
 interface Limits {
   readonly steps?: number;
@@ -142,7 +144,7 @@ const SEARCHES: Readonly<Record<string, (nodes: Nodes, calls: readonly Call[]) =
   steps: (nodes, calls) =>
     nodes.costsOf(calls).filter(({ steps }) => expectAllOrNothing(nodes, calls, { steps: steps - 1 })).length,
   memory(nodes, calls) {
-    nodes.leader.run('SETRANGE', 'padding', String(REQUEST_BYTES_MIN / 2), 'x');
+    nodes.leader.run('SET', 'padding', PADDING);
     const padded = [MEMORY_PADDING, ...calls];
     const costs = nodes.costsOf(padded).slice(1);
     return costs.filter(({ bytes }) => expectAllOrNothing(nodes, padded, { bytes: bytes - 1 })).length;
