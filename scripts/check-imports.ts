@@ -79,8 +79,21 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     imports: ['store', 'formats', 'files', 'backup', 'common', 'resp-client'],
     typesOf: ['raft'],
   },
+  gateway: {
+    imports: ['common', 'formats', 'resp-client'],
+    typesOf: [],
+    modules: [
+      'server/addresses.ts',
+      'server/links/protocol.ts',
+      'server/metrics/exposition.ts',
+      'server/sockets/output.ts',
+      'transport/handshake.ts',
+      'transport/raw-socket.ts',
+    ],
+  },
   cli: {
     imports: [
+      'gateway',
       'history',
       'server',
       'backup',
@@ -130,7 +143,7 @@ const SERVER_ORDER: readonly string[] = [
   'routing locks transactions',
   'shards shards/map shards/migration shards/proxy shards/shards.ts shards/admin',
   'cluster backup',
-  'commands clients sentinel',
+  'commands clients links sentinel',
   'http watch api metrics console',
   'node',
   'server.ts testing',

@@ -12,6 +12,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
     'serve --id n2 --port 6382 --data-dir ./data-n2 --join http://127.0.0.1:7380',
   ],
   dev: ['dev', 'dev --cluster-enabled no', 'dev --shards 2 -- --log-level debug'],
+  gateway: ['gateway --url 127.0.0.1:6381', 'gateway --url rediss://n1:6380,n2:6380,n3:6380 --tls-ca ca.crt'],
   status: ['status', 'status --check --url 10.0.0.1:7380,10.0.0.2:7380'],
   doctor: ['doctor --url 10.0.0.1:7380', 'doctor --data-dir /var/lib/kvorum'],
   top: ['top memory', 'top clients --url 10.0.0.1:7380'],

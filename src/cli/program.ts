@@ -22,6 +22,7 @@ import { CliError, NoResponse } from '../common/cli-error.ts';
 import { withDefaultFlags } from './builtin-cache.ts';
 import { addExamples, addSettings, firstSentenceOf } from './help.ts';
 import { historyCommand, undoCommand } from './history/commands.ts';
+import { gatewayCommand } from './gateway/command.ts';
 import { applyCommand } from './apply/command.ts';
 import { initCommand } from './init/command.ts';
 import { flagsOf, jsonOption, type PrepareProcess, prepareWith } from './options.ts';
@@ -86,7 +87,7 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   // like options.
   kvorum.enablePositionalOptions();
   const groups = {
-    'Run nodes:': [serveCommand(prepare), devCommand(), initCommand(), applyCommand()],
+    'Run nodes:': [serveCommand(prepare), devCommand(), gatewayCommand(), initCommand(), applyCommand()],
     'Use the data:': [replCommand(), watchCommand(), lockCommand(), locksCommand()],
     'Inspect and manage a cluster:': [
       statusCommand(),

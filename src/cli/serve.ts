@@ -21,16 +21,11 @@ import { exit, finishFileOperations } from './exit.ts';
 import { nearestPath } from './nearest-path.ts';
 import { rejectRedisData } from './redis-data.ts';
 import { acceptFile } from './serve-file.ts';
+import { stopSignal } from './stop-signal.ts';
 import { notifySystemd } from './systemd.ts';
 import { CONFIG_VARIABLE, URL_VARIABLE } from './target/defaults.ts';
 import { createTemporaryDirectory } from './temporary-directory.ts';
 import { noteError } from './visible.ts';
-
-/**
- * Signals within this time count as one request to stop. A terminal and systemd signal all processes of a
- * group, and npm, which is one of them, passes the signal on as well.
- */
-const SIGNAL_DEBOUNCE_MS = 500;
 
 /**
  * Starts the node and keeps it running. The process exits with 0 after a signal, and with 1 after a failure.
@@ -107,30 +102,6 @@ function reviewed(config: NodeConfig, file: ConfigFile | undefined, log: Logger)
   for (const warning of unknownVariables(variables)) log.warn(warning);
   for (const warning of warningsOf(config)) log.warn(withVariables(warning));
   return { ...config, file, declarations };
-}
-
-/**
- * Resolves on the first stop signal. Another signal more than {@link SIGNAL_DEBOUNCE_MS} later exits
- * immediately.
- */
-function stopSignal(log: Logger): Promise<NodeJS.Signals> {
-  return new Promise((resolve) => {
-    let asked = false;
-    let exitsOnNextSignal = false;
-    const onSignal = (signal: NodeJS.Signals): void => {
-      if (exitsOnNextSignal) {
-        log.warn(`${signal} again: stopping immediately`);
-        end(log, 1);
-      }
-      if (asked) return;
-      asked = true;
-      resolve(signal);
-      // After the event loop was blocked, timers run before the signals that arrived meanwhile, and
-      // immediates run after them.
-      setTimeout(() => setImmediate(() => (exitsOnNextSignal = true)), SIGNAL_DEBOUNCE_MS);
-    };
-    process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
-  });
 }
 
 /** Writes a file that the node itself does not need, so that a full disk does not stop it. */

@@ -23,7 +23,7 @@ import type { Context } from './context.ts';
 import { writeEncodedReply } from './encoding/encoded-reply.ts';
 import { loggedCommand } from './encoding/logged.ts';
 import { FORMAT_OF } from './entry-format.ts';
-import { KEPT_REPLY_BYTES_MAX, type Once, type Verdict } from './replicated/exactly-once.ts';
+import { keptBytesMaxOf, type Once, type Verdict } from './replicated/exactly-once.ts';
 import { endLease } from './lease-effects.ts';
 import type { ReplyWriter } from './reply.ts';
 import { contains, without } from './slots/ranges.ts';
@@ -54,6 +54,7 @@ export interface Runner {
   trial(environment: Environment, request: TrialRequest, passed: () => void): void;
   /** Runs a write without limits. `position`: its position among the writes of its transaction. */
   replay(environment: Environment, position: number, call: Call, database: number): void;
+  checkOnce(once: Once): Verdict;
   recordOnce(once: Once, reply: string | null): void;
 }
 
@@ -80,7 +81,7 @@ export class Participant {
   }
 
   #verdictOf({ once }: Prepare): Verdict {
-    return once === null ? { kind: 'run' } : this.#context.once.check(once, this.#context, true);
+    return once === null ? { kind: 'run' } : this.#runner.checkOnce(once);
   }
 
   // --- Prepare ---------------------------------------------------------------------------------------------
@@ -221,7 +222,10 @@ export class Participant {
     if (prepared.number !== numbers[name]) return this.#abort(id);
     if (this.#verdictOf(prepared).kind !== 'run') return this.#abort(id);
     if (prepared.once !== null)
-      this.#runner.recordOnce(prepared.once, (reply?.length ?? 0) > KEPT_REPLY_BYTES_MAX ? null : reply);
+      this.#runner.recordOnce(
+        prepared.once,
+        (reply?.length ?? 0) > keptBytesMaxOf(prepared.once, true) ? null : reply,
+      );
     const { time } = table;
     if (applies) table.decisions.set(id, { numbers, time });
     this.#finish(prepared, applies);

@@ -4,6 +4,7 @@ import { EvalScripts } from './replicated/eval-scripts.ts';
 import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import type { StateKind } from './replicated/kind.ts';
 import { Leases } from './replicated/leases.ts';
+import { LinkedWrites } from './replicated/linked-writes.ts';
 import { Meta } from './replicated/meta.ts';
 import { recentRemovals } from './replicated/recent-removals.ts';
 import { ScriptClock } from './replicated/script-clock.ts';
@@ -30,6 +31,7 @@ const KINDS = {
   recentRemovals: ({ databases }: Host): StateKind => recentRemovals(databases.removalHistory),
   scriptClock: (): ScriptClock => new ScriptClock(),
   subscribers: (): SubscriberTable => new SubscriberTable(),
+  linkedWrites: (): LinkedWrites => new LinkedWrites(),
 };
 
 type KindName = keyof typeof KINDS;

@@ -42,9 +42,15 @@ export type WriteStep = 'propose' | 'forward';
 /** What a write has waited for: earlier requests of its connection, or a locked slot or a shard. */
 type Awaited = 'ownRequests' | 'others';
 
+/** A gateway's client: see `links/link.ts`. */
+interface Fence {
+  readonly isFenced: boolean;
+}
+
 export class ClientWait {
   readonly #interruptions: Interruptions;
   readonly #close: () => void;
+  readonly #link: Fence | null;
   /** Since when the client has been waiting for its next reply; `Infinity` if it expects none. */
   #since = Infinity;
   /** How often the client has started to wait. */
@@ -58,7 +64,8 @@ export class ClientWait {
   #isLibrary = false;
 
   /** `close` closes the connection. It is called for each dropped write. */
-  constructor(interruptions: Interruptions, close: () => void) {
+  constructor(interruptions: Interruptions, close: () => void, link: Fence | null = null) {
+    this.#link = link;
     this.#interruptions = interruptions;
     this.#close = close;
   }
@@ -140,7 +147,7 @@ export class ClientWait {
   isAbandoned(step: WriteStep): boolean {
     if (step === 'forward' || this.#since <= this.#interruptions.leaderChangeEndedAt)
       this.check('ownRequests');
-    return this.#isAbandoned;
+    return this.#isAbandoned || this.#link?.isFenced === true;
   }
 
   onWriteDropped(): void {

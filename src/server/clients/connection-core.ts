@@ -1,4 +1,6 @@
 /** The interfaces through which the parts of a connection use the connection and its port. */
+import type { Socket } from 'node:net';
+import type { ClientLink } from './client-socket.ts';
 import type { MemoryHolder } from '../client-memory.ts';
 import type { ClientConnection, Command, PortContext } from '../commands/context.ts';
 import type { Client, Request } from '../engine/request.ts';
@@ -11,6 +13,11 @@ import type { Totals } from './totals.ts';
 import type { Transaction } from './transaction.ts';
 import type { Outcome } from '../engine/outcome.ts';
 import type { LimitReport } from './limit-report.ts';
+
+/** Takes the input of a connection that has become a gateway's link. */
+export interface LinkReceiver {
+  receive(bytes: Buffer, length: number): void;
+}
 
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner<C> extends PortContext {
@@ -31,6 +38,8 @@ export interface ConnectionOwner<C> extends PortContext {
   redirection(slot: number, connection: C): string;
   /** Returns the error for a cluster, or the shard of the slot, without a known leader. */
   clusterDown(slot?: number): string;
+  /** Hands the connection's socket to a new link. Returns the error if that is not possible. */
+  openLink(connection: C, socket: Socket, version: string, gatewayId: string): LinkReceiver | string;
   /** Logs a warning about a misbehaving client. */
   warn(connection: C, what: string): void;
 }
@@ -38,8 +47,8 @@ export interface ConnectionOwner<C> extends PortContext {
 /** See `Connection`, the only implementation. */
 export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Client, keyof ClientConnection> {
   readonly port: ConnectionOwner<this>;
-  /** With `readsHere`, this makes the connection a `RoutingMode`. */
-  readonly proxy: boolean;
+  /** Null unless the client is a gateway's. */
+  readonly link: ClientLink | null;
   readonly limitReport: LimitReport;
   readonly writer: RespWriter;
   readonly pushes: PushQueue;

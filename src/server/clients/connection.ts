@@ -26,6 +26,7 @@
  * | when does a proxy fetch a long reply? | `fetched-replies.ts` |
  * | how do bytes get into the socket? | `../sockets/output.ts` |
  * | which sequence number does a write get in its session? | `write-numbers.ts` |
+ * | what differs for a gateway's client? | `../links/linked-client.ts` |
  */
 import type { Socket } from 'node:net';
 import { heapBytes } from '../../memory/heap.ts';
@@ -48,7 +49,8 @@ import { LONG_OUTPUT_BYTES, readingEnd } from '../sockets/reading-time.ts';
 import { readFrom } from '../../transport/raw-socket.ts';
 import { BackPressure, NOTHING, UNPARSED_BYTES_MAX } from './back-pressure.ts';
 import { CONNECTION_BYTES, type MemoryHolder } from '../client-memory.ts';
-import type { ConnectionOwner } from './connection-core.ts';
+import type { ClientLink, ClientOutput, ClientSocket } from './client-socket.ts';
+import type { ConnectionOwner, LinkReceiver } from './connection-core.ts';
 import { dispatch, rejectUnparsed, staysPostponed } from './dispatch.ts';
 import { ConnectionSink } from './reply-sink.ts';
 import { FetchedReplies } from './fetched-replies.ts';
@@ -81,6 +83,8 @@ const LINGER_MS = 1_000;
 export class Connection implements Client, FlowControl, ClientConnection, MemoryHolder {
   readonly id: number;
   readonly port: ConnectionOwner<Connection>;
+  readonly link: ClientLink | null;
+  readonly proxy: boolean;
   readonly remoteAddress: string;
   readonly localAddress: string;
   readonly secure: boolean;
@@ -128,8 +132,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   inputEnded = false;
   closed = false;
 
-  readonly #socket: Socket;
-  readonly #output: Output;
+  readonly #socket: ClientSocket;
+  readonly #output: ClientOutput;
+  /** Gets all input once the client has turned out to be a gateway. */
+  #receiver: LinkReceiver | null = null;
   readonly #parser: RequestParser;
   /** Null until a request is sent to another node. */
   #fetched: FetchedReplies | null = null;
@@ -154,21 +160,25 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   #hasCompleted = false;
   #sink: ConnectionSink | null = null;
 
-  constructor(port: ConnectionOwner<Connection>, socket: Socket, id: number) {
+  constructor(port: ConnectionOwner<Connection>, peer: Socket | ClientLink, id: number) {
+    const isLinked = 'onParsed' in peer;
+    const link = (this.link = isLinked ? peer : null);
+    const socket: ClientSocket = (this.#socket = isLinked ? peer.socket : peer);
     this.port = port;
-    this.#socket = socket;
-    this.#output = new Output(socket);
+    this.proxy = port.proxy || isLinked;
+    this.#output = isLinked ? peer.socket : new Output(peer);
     this.limitReport = new LimitReport(port.limits, this);
-    const onError = (text: string): void => {
+    const onError = (text: string): string => {
       port.engine.activity.errored(text);
       this.limitReport.onError(text);
+      return link?.onError(text) ?? text;
     };
     this.writer = new RespWriter(OUTPUT_BYTES_MAX, onError, () => port.memory.count(this));
     this.pushes = new PushQueue(port.engine.store, this.writer);
     this.id = id;
-    this.remoteAddress = remoteAddressOf(socket);
-    this.localAddress = `${socket.localAddress ?? '?'}:${socket.localPort ?? 0}`;
-    this.secure = 'encrypted' in socket;
+    this.remoteAddress = isLinked ? peer.remoteAddress : remoteAddressOf(peer);
+    this.localAddress = isLinked ? peer.localAddress : `${peer.localAddress ?? '?'}:${peer.localPort ?? 0}`;
+    this.secure = isLinked ? peer.secure : 'encrypted' in peer;
     this.connectedAt = port.monotonic();
     this.activeAt = this.connectedAt;
     this.#parser = new RequestParser(port.settings.maxRequestBytes, (bytes, onHeap) =>
@@ -178,9 +188,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.readsHere = port.settings.followerReads;
     this.backPressure = new BackPressure(this.writer);
     this.identity = new Identity(this);
-    this.identity.wait.onConnected(acceptTimeOf(socket));
+    this.identity.wait.onConnected(isLinked ? null : acceptTimeOf(peer));
     this.countMemory();
-    readFrom(socket, (length, bytes) => this.#onData(bytes, length));
+    if (!isLinked) readFrom(peer, (length, bytes) => this.receive(bytes, length));
     socket.on('end', () => this.#onEnd());
     socket.on('drain', () => this.#onDrain());
     socket.on('close', () => {
@@ -201,10 +211,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get group(): RequestGroup {
     return this.pipeline.group;
-  }
-
-  get proxy(): boolean {
-    return this.port.proxy;
   }
 
   get userName(): string {
@@ -229,7 +235,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
         this.pipeline.replyIfNotRun(request)(this.reply);
         break;
       case 'unknown':
-        if (this.port.settings.unknownOutcome === 'error') this.reply.error(outcomeUnknown());
+        if (this.port.settings.unknownOutcome === 'error' && this.link === null)
+          this.reply.error(outcomeUnknown());
         else this.disconnect();
         break;
       case 'lost':
@@ -275,11 +282,12 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   /**
    * Closes the connection partway through the replies, like a Redis server that stops: replies written so far
    * are sent, and later ones are not. Clients then know that they have to reconnect, whereas they would treat
-   * an error as the command's result.
+   * an error as the command's result. A gateway resumes its client instead, unless that was closing anyway.
    */
   disconnect(): void {
     this.identity.wait.abandon();
     if (this.#finished) return;
+    if (!this.closing) this.link?.socket.handBack();
     this.#flush(true);
     this.#finished = true;
     this.closing = true;
@@ -287,6 +295,18 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   // --- For commands ----------------------------------------------------------------------------------------
+
+  get isPrimary(): boolean {
+    return this.link !== null || this.port.isPrimary;
+  }
+
+  get clusterEnabled(): boolean {
+    return this.link === null && this.port.settings.clusterEnabled;
+  }
+
+  get peerAddress(): string {
+    return this.link?.localAddress ?? this.remoteAddress;
+  }
 
   get protocol(): 2 | 3 {
     return this.writer.protocol;
@@ -359,7 +379,18 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   authenticate(name: string, password: string, command: string): boolean {
-    return this.identity.authenticate(name, password, command);
+    const isRight = this.identity.authenticate(name, password, command);
+    if (isRight) this.link?.onLogin({ name, password });
+    return isRight;
+  }
+
+  becomeLink(version: string, gatewayId: string): string | null {
+    if (this.link !== null || this.commandCount > 1) return errorText(ERRORS.linkNotFirst);
+    const link = this.port.openLink(this, this.#socket as Socket, version, gatewayId);
+    if (typeof link === 'string') return link;
+    this.#receiver = link;
+    this.ignoresInput = true;
+    return null;
   }
 
   submit(command: DataCommand, args: readonly string[]): void {
@@ -382,6 +413,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.name = '';
     this.database = 0;
     this.identity.reset();
+    this.link?.onLogin(null);
   }
 
   muteReplies(which: 'none' | 'all' | 'next'): void {
@@ -488,6 +520,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.countMemory();
     this.#fetched?.flushed();
     this.#sink?.flushed();
+    this.link?.report(this.writer.length + this.pushes.length === 0 && this.#sink?.isWithinReply !== true);
     if (this.closing || (this.inputEnded && !this.backPressure.stalled)) this.#finishIfIdle();
   }
 
@@ -643,7 +676,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   // --- Input -----------------------------------------------------------------------------------------------
 
-  #onData(bytes: Buffer, length: number): void {
+  /** Takes the next `length` bytes of the input. */
+  receive(bytes: Buffer, length: number): void {
+    if (this.#receiver !== null) return this.#receiver.receive(bytes, length);
     allocating(length);
     if (this.closing || this.ignoresInput) return;
     this.port.statistics.inputBytes += length;
@@ -704,8 +739,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     while (this.#mayDispatch) {
       this.#parser.restricted = identity.needsAuthentication;
       const { postponed } = backPressure;
-      const args = postponed ?? this.#parser.next();
+      let args = postponed ?? this.#parser.next();
       if (args === null) break;
+      if (postponed === null && this.link !== null) args = this.link.onParsed(args, this.#parser.unparsed);
+      if (args === null) continue;
       if (postponed === null) this.#countCommand();
       else backPressure.postpone(null);
       pipeline.beginRequest(postponed === null ? this.#parser.memoryBytes : 0);
@@ -744,7 +781,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   countRepeats(args: readonly string[], max: number): number {
-    return this.#parser.countRepeats(args, max);
+    // Each request of a gateway's client needs its own position.
+    return this.link === null ? this.#parser.countRepeats(args, max) : 0;
   }
 
   skipRepeat(command: Command): void {

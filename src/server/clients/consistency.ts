@@ -117,8 +117,8 @@ export class Consistency implements ForwardingObserver<Request> {
 
   /** A script of any shard can publish to a channel. Only a proxy gets their shard channels too. */
   get #receivesFromShards(): boolean {
-    const { port, subscribed } = this.#connection;
-    return port.proxy || subscribed.channels.size + subscribed.patterns.size > 0;
+    const { proxy, subscribed } = this.#connection;
+    return proxy || subscribed.channels.size + subscribed.patterns.size > 0;
   }
 
   get #awaitsLaggingShard(): boolean {
@@ -140,7 +140,7 @@ export class Consistency implements ForwardingObserver<Request> {
       const isReached = (level === 'ownReplies' || isConfirmed) && this.#applyShown();
       const needsMessages =
         port.shards?.isSharded === true &&
-        (isLast ? this.#receivesFromShards : level === 'allMessages' && port.proxy) &&
+        (isLast ? this.#receivesFromShards : level === 'allMessages' && this.#connection.proxy) &&
         (usedOtherShard || !this.#hasAwaitedMessages || (isLast && this.#awaitsLaggingShard));
       if (!needsMessages && (isReached || !(awaitsLeader || this.#roundMaySucceed))) return run();
       pipeline.expectReply(run);

@@ -31,7 +31,7 @@ export class Identity implements ClientIdentity, Requester {
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
     this.consistency = new Consistency(connection);
-    this.wait = new ClientWait(connection.port.interruptions, () => connection.disconnect());
+    this.wait = new ClientWait(connection.port.interruptions, () => connection.disconnect(), connection.link);
     this.user = connection.port.users.default;
     this.#admitAsDefault();
   }

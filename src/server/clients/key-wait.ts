@@ -147,7 +147,7 @@ export class KeyWait {
     if (++this.#misses === this.#copies) this.#copies = 1;
     if (this.#copies > 1 || this.#disconnectIfClosing()) this.#connection.endPending();
     else if (request.command.group === 'lock') this.#waitForLock(request, seen);
-    else this.#wait(request, wait, seen);
+    else this.#wait(request, this.#connection.link?.onBlocked(request, wait) ?? wait, seen);
   }
 
   /** Disconnects a client that can't wait, after its earlier replies. Returns whether it did. */

@@ -78,6 +78,11 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     return this.#replies.length;
   }
 
+  /** How many requests have had to wait for their reply, or still do. */
+  get replyCount(): number {
+    return this.#replies.total;
+  }
+
   get group(): RequestGroup {
     return this.#group;
   }
@@ -125,6 +130,10 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     return this.#muted !== 'all' || this.#connection.backPressure.holdsCommand;
   }
 
+  get muted(): 'none' | 'all' | 'next' | 'this' {
+    return this.#muted;
+  }
+
   get isMuted(): boolean {
     return this.#muted === 'all' || this.#muted === 'this';
   }
@@ -162,11 +171,13 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
 
   /** `write`: whether the request goes through the log. */
   add(request: Request, write: boolean): void {
+    this.#connection.link?.identify(request);
     this.#replies.add();
     // A push to an empty array would allocate room for 17.
     if (this.#buffered.length === 0) this.#buffered = [request];
     else this.#buffered.push(request);
-    if (write) this.#hasBufferedWrites = this.hasWritten = true;
+    if (write || (this.#connection.link !== null && isWrite(request)))
+      this.#hasBufferedWrites = this.hasWritten = true;
   }
 
   /** Writes a reply that is already known: immediately, or after the replies to earlier requests. */
@@ -214,6 +225,7 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   submit(): void {
     const { length } = this.#buffered;
     const connection = this.#connection;
+    connection.link?.onSubmit();
     if (length === 0 || connection.backPressure.congested) return;
     if (this.#pending > 0 && (!this.#group.isOpen || this.#groupLengthMax !== Infinity)) return;
     const isSplit = length > this.#groupLengthMax;
@@ -295,7 +307,7 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     const { port } = this.#connection;
     this.#pending -= requests.length;
     const rest = reason === 'backpressure' ? requests : this.#rejectMisrouted(requests, reason);
-    if (rest.length > 0 && reason !== 'backpressure' && (port.proxy || reason === 'notLeader')) {
+    if (rest.length > 0 && reason !== 'backpressure' && (this.#connection.proxy || reason === 'notLeader')) {
       this.#route = port.router.fallback;
       this.#group = new Group<Request>(this);
       this.#send(rest);
@@ -310,7 +322,10 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
 
   /** Redirects or rejects the requests that this node does not retry, and returns the others. */
   #rejectMisrouted(requests: Request[], reason: NotRun['reason']): Request[] {
-    const { proxy, router } = this.#connection.port;
+    const {
+      proxy,
+      port: { router },
+    } = this.#connection;
     const isFinal = isRemote(this.#route);
     if (proxy && !isFinal) return requests;
     const rest: Request[] = [];
@@ -332,9 +347,11 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   /** Returns the reply to a pending request that has not run, and that this node does not retry. */
   replyIfNotRun(request: Request): KnownReply {
     if (request.kind === 'text') return request.write;
-    const { port } = this.#connection;
+    const { port, proxy, link } = this.#connection;
+    // The gateway waits for a leader. If this node is one, it has already waited for that of another shard.
+    if (link !== null && !port.engine.leading) return () => this.#connection.disconnect();
     const slot = redirectSlotOf(request);
-    const isRedirected = slot !== undefined && !port.proxy && !isRemote(this.#route);
+    const isRedirected = slot !== undefined && !proxy && !isRemote(this.#route);
     const error = isRedirected ? port.redirection(slot, this.#connection) : port.clusterDown(slot);
     return (reply) => reply.error(error);
   }

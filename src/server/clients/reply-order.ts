@@ -6,6 +6,8 @@ import type { ReplyWriter } from '../../store/reply.ts';
 export type KnownReply = (reply: ReplyWriter) => void;
 
 export class ReplyOrder {
+  /** The number of all replies that were added. */
+  total = 0;
   /** The positions of the first reply that is not written, and of the reply to the next request. */
   #first = 0;
   #end = 0;
@@ -19,6 +21,7 @@ export class ReplyOrder {
   /** Returns the position of a new reply. */
   add(): number {
     if (this.#first === this.#end) this.#first = this.#end = 0;
+    this.total++;
     return this.#end++;
   }
 

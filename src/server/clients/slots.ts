@@ -7,7 +7,7 @@
 import type { CommandSpec, DataCommand } from '../../store/command.ts';
 import { SEVERAL_SLOTS, Footprint, footprintOf } from '../../store/slots/footprint.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import type { Command, PortContext } from '../commands/context.ts';
+import type { Command } from '../commands/context.ts';
 import type { Request } from '../engine/request.ts';
 import { moved } from '../errors.ts';
 import { crossSlotError } from '../shards/cross-slot.ts';
@@ -32,10 +32,15 @@ const UNSUBSCRIBE_DELAY_MS = 250;
 const footprint = new Footprint();
 
 /** Whether the client is redirected to another shard. */
-export function isInOtherShard(port: PortContext, command: DataCommand, args: readonly string[]): boolean {
-  const { router } = port;
+export function isInOtherShard(
+  connection: ConnectionCore,
+  command: DataCommand,
+  args: readonly string[],
+): boolean {
+  const { router } = connection.port;
   return (
-    router.redirectsToShards(port) && router.isForeign(footprint.reset().addCall(command, args).slot, port)
+    router.redirectsToShards(connection) &&
+    router.isForeign(footprint.reset().addCall(command, args).slot, connection)
   );
 }
 
@@ -45,7 +50,8 @@ export function commandRejection(
   command: DataCommand,
   args: readonly string[],
 ): string | null {
-  const { shards, proxy, engine } = connection.port;
+  const { proxy } = connection;
+  const { shards, engine } = connection.port;
   const { open } = connection.transaction;
   // A transaction is counted once, at EXEC, unless one of its commands is rejected.
   if (shards === null || (open && !shards.isStrict)) return null;
@@ -66,8 +72,8 @@ export function commandRejection(
 
 /** Counts a local command if it is one that `kvorum shard check` reports. */
 export function countUnsupported(connection: ConnectionCore, name: string, args: readonly string[]): void {
-  const { proxy, shards, engine } = connection.port;
-  const reason = proxy ? unsupportedAtProxy(name, args) : null;
+  const { shards, engine } = connection.port;
+  const reason = connection.proxy ? unsupportedAtProxy(name, args) : null;
   if (reason !== null) shards?.crossSlot.countUnsupported(name, reason, connection, engine.now());
 }
 
@@ -80,7 +86,7 @@ export function slotRejection(
   request: Request,
 ): string | null {
   const { port } = connection;
-  port.shards?.crossSlot.inspect(request, connection, port.proxy, port.engine);
+  port.shards?.crossSlot.inspect(request, connection, connection.proxy, port.engine);
   const slots = footprintOf(request, footprint);
   if (slots.slot === SEVERAL_SLOTS && port.shards !== null) {
     const rejection = crossSlotRejection(request);
@@ -88,11 +94,11 @@ export function slotRejection(
       command: name,
       sender: connection,
       slots,
-      isProxied: port.proxy,
+      isProxied: connection.proxy,
       rejection,
     });
   }
-  return port.router.isForeign(slots.slot, port) ? port.redirection(slots.slot, connection) : null;
+  return port.router.isForeign(slots.slot, connection) ? port.redirection(slots.slot, connection) : null;
 }
 
 /**
@@ -100,7 +106,7 @@ export function slotRejection(
  * node in proxy mode receives the messages of all shards.
  */
 export function channelRejection(connection: ConnectionCore, channels: readonly string[]): string | null {
-  if (connection.port.proxy) return null;
+  if (connection.proxy) return null;
   return slotRejection(connection, 'ssubscribe', { kind: 'watch', client: connection, keys: channels });
 }
 
@@ -117,7 +123,7 @@ function holdMs({ port, readsHere }: ConnectionCore, slot: number): number {
 /** Whether the request waits before it is run or redirected. */
 export function awaitsSlot(connection: ConnectionCore, command: Command, args: readonly string[]): boolean {
   const { port } = connection;
-  if (!port.router.redirectsToShards(port)) return false;
+  if (!port.router.redirectsToShards(connection)) return false;
   footprint.reset();
   if (command.kind === 'data') footprint.addCall(command, args);
   else if (command.name === 'watch' || command.name === 'ssubscribe') footprint.add(args[1] ?? '');
@@ -180,10 +186,10 @@ export function remoteWaitRoute(
 export function leaveMovedSlots(connection: ConnectionCore): void {
   const { port, subscribed, tracker } = connection;
   // A proxy would not learn of changes in other shards.
-  if (tracker !== null && port.proxy && port.shards?.isSharded === true) connection.destroy();
+  if (tracker !== null && connection.proxy && port.shards?.isSharded === true) connection.destroy();
   if (subscribed.shards.size === 0) return;
   const gone = [...subscribed.shards.keys()].filter((channel) =>
-    port.router.isForeign(keySlot(channel), port),
+    port.router.isForeign(keySlot(channel), connection),
   );
   if (gone.length > 0) setTimeout(() => leaveChannels(connection, gone), UNSUBSCRIBE_DELAY_MS).unref();
 }
@@ -191,7 +197,7 @@ export function leaveMovedSlots(connection: ConnectionCore): void {
 function leaveChannels(connection: ConnectionCore, channels: readonly string[]): void {
   const { port, subscribed } = connection;
   for (const channel of channels) {
-    if (!subscribed.shards.has(channel) || !port.router.isForeign(keySlot(channel), port)) continue;
+    if (!subscribed.shards.has(channel) || !port.router.isForeign(keySlot(channel), connection)) continue;
     port.subscriptions.unsubscribe(connection, 'shards', channel);
     const body = `3\r\n$12\r\nsunsubscribe\r\n$${channel.length}\r\n${channel}\r\n:${subscribed.shards.size}\r\n`;
     connection.push({ resp2: `*${body}`, resp3: `>${body}` });

@@ -77,6 +77,15 @@ export class Transaction {
     return this.#watches.size;
   }
 
+  get watches(): MapIterator<Watch> {
+    return this.#watches.values();
+  }
+
+  /** Whether ending or running the transaction may change more of the connection than the transaction. */
+  get changesConnection(): boolean {
+    return this.#watches.size > 0 || this.#nodeCalls.length > 0 || this.selected !== null;
+  }
+
   /** Heap of the watched keys. */
   get watchBytes(): number {
     const keyBytes = this.#watchedBytes - this.#watches.size * OVERHEAD_BYTES;

@@ -64,7 +64,7 @@ function track(connection: ClientConnection, args: readonly string[], reply: Rep
   const { tracker } = connection;
   switch ((args[2] ?? '').toLowerCase()) {
     case 'on': {
-      if (connection.port.proxy && connection.port.shards?.isSharded === true)
+      if (connection.proxy && connection.port.shards?.isSharded === true)
         rejectWith(limitText(NODE_LIMIT_ERRORS.trackingAtProxy));
       needMemory(connection, prefixBytes(wanted.prefixes), 'more prefixes');
       const rejection = conflictOf(tracker, wanted);

@@ -109,6 +109,7 @@ export const clientCommands: readonly LocalCommand[] = [
         {
           ...administrative,
           name: 'kill',
+          actsOnNode: true,
           usage: `<ip:port>|(${FILTER_USAGE} ...)`,
           arity: -3,
           summary:
@@ -121,6 +122,7 @@ export const clientCommands: readonly LocalCommand[] = [
         {
           ...administrative,
           name: 'pause',
+          actsOnNode: true,
           usage: '<timeout> [WRITE|ALL]',
           arity: -3,
           summary: 'Delays all commands of the clients of this node, or only their writes.',
@@ -153,6 +155,7 @@ export const clientCommands: readonly LocalCommand[] = [
         {
           ...administrative,
           name: 'unblock',
+          actsOnNode: true,
           usage: '<client-id> [TIMEOUT|ERROR]',
           arity: -3,
           summary: 'Unblocks a blocked client, as if its timeout had passed or with an error.',

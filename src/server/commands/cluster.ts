@@ -159,8 +159,7 @@ function unlessHidden(spec: SubcommandSpec): SubcommandSpec {
   return {
     ...spec,
     run(connection, args, reply) {
-      if (!connection.port.settings.clusterEnabled && connection.name !== TOOL_NAME)
-        rejectWith(CLUSTER_DISABLED);
+      if (!connection.clusterEnabled && connection.name !== TOOL_NAME) rejectWith(CLUSTER_DISABLED);
       spec.run(connection, args, reply);
     },
   };

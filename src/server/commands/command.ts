@@ -145,7 +145,10 @@ function info(connection: ClientConnection, args: readonly string[], reply: Repl
 }
 
 function infoOf(connection: ClientConnection, spec: CommandSpec): ReplyValue {
-  const { proxy, shards } = connection.port;
+  const {
+    proxy,
+    port: { shards },
+  } = connection;
   return [
     spec.name,
     spec.arity,

@@ -74,6 +74,19 @@ const specs = withDefaults(shared, [
     },
   },
   {
+    name: 'kvorum.link',
+    arity: 3,
+    usage: '<version> <gateway-id>',
+    summary:
+      'Turns a new connection into the link of a gateway, which carries the connections of its clients',
+    since: '7.0.0',
+    alone: true,
+    run(connection, [, version = '', gatewayId = ''], reply) {
+      const error = connection.becomeLink(version, gatewayId);
+      if (error !== null) reply.error(error);
+    },
+  },
+  {
     name: 'reset',
     consistency: 'cluster',
     unsubscribes: true,
@@ -101,8 +114,8 @@ function logIn(
   reply: ReplyWriter,
   attempt: (reply: ReplyWriter) => string | null,
 ): void {
-  const { port, remoteAddress } = connection;
-  const host = remoteAddress.slice(0, remoteAddress.lastIndexOf(':'));
+  const { port, peerAddress } = connection;
+  const host = peerAddress.slice(0, peerAddress.lastIndexOf(':'));
   const writeReply = (writer: ReplyWriter, waited: boolean): void => {
     const text = attempt(writer);
     if (text === null) return;
@@ -172,8 +185,8 @@ function greet(connection: ClientConnection, protocol: 2 | 3, reply: ReplyWriter
     version: REDIS_VERSION,
     proto: protocol,
     id: connection.id,
-    mode: modeOf(connection.port),
-    role: connection.port.isPrimary ? 'master' : 'replica',
+    mode: modeOf(connection),
+    role: connection.isPrimary ? 'master' : 'replica',
     modules: [],
   });
 }

@@ -30,6 +30,10 @@ export interface ClientConnection extends Subscriber {
   /** Unique among the processes of all nodes: see `clients/client-ids.ts`. */
   readonly id: number;
   readonly port: PortContext;
+  /** As those of the port, except for a gateway's client, which always sees a single Redis server. */
+  readonly proxy: boolean;
+  readonly isPrimary: boolean;
+  readonly clusterEnabled: boolean;
   protocol: 2 | 3;
   /** The writer for the reply to the current request. */
   readonly reply: ReplyWriter;
@@ -45,6 +49,8 @@ export interface ClientConnection extends Subscriber {
   /** `host:port` of the client, and of this end. */
   readonly remoteAddress: string;
   readonly localAddress: string;
+  /** The other end of the socket: the client, or its gateway. */
+  readonly peerAddress: string;
   /** Whether the connection uses TLS. */
   readonly secure: boolean;
   /** Milliseconds of {@link PortContext.monotonic}. */
@@ -114,6 +120,8 @@ export interface ClientConnection extends Subscriber {
    * reply to the request that asks for this.
    */
   muteReplies(which: 'none' | 'all' | 'next'): void;
+  /** Makes the connection a gateway's link. Returns the error if that is not possible. */
+  becomeLink(version: string, gatewayId: string): string | null;
   /** Defers the reply. No other request of this connection runs in between. */
   later(reply: Promise<(reply: ReplyWriter) => void>): void;
   /** Sends raw bytes while a reply is deferred with `later`. Resolves when the socket has accepted them. */
@@ -262,6 +270,8 @@ export interface LocalCommand extends CommandSpec {
   readonly unsubscribes?: true;
   /** May run before the node has caught up, because it needs no users or data: see `clients/early.ts`. */
   readonly early?: true;
+  /** Stops a node, moves leadership or interrupts clients. A gateway does not repeat it at another node. */
+  readonly actsOnNode?: true;
   /** Not allowed in a transaction: it changes users or which replies are sent, or its reply is deferred. */
   readonly alone?: true | ((args: readonly string[]) => boolean);
   /** For a write that this node checks before it is logged: returns what is proposed, or the error. */

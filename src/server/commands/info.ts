@@ -5,7 +5,7 @@ import { countOf } from '../../store/slots/ranges.ts';
 import type { DeniedRequest } from '../access/acl-log.ts';
 import { lockStatistics } from '../locks/lock-statistics.ts';
 import type { NodeStatus } from '../reports/status.ts';
-import type { LocalCommand, PortContext } from './context.ts';
+import type { ClientConnection, LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';
 import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
@@ -15,11 +15,13 @@ import { modeOf, PROXY_IS_PRIMARY } from './replication.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
 
 export type Fields = readonly (readonly [name: string, value: string | number])[];
-type Section = (port: PortContext, status: NodeStatus) => Fields;
+type Section = (port: PortContext, status: NodeStatus, view: ClientView) => Fields;
+/** What depends on the client that asks. */
+type ClientView = Pick<ClientConnection, 'proxy' | 'isPrimary' | 'clusterEnabled'>;
 
 /** In the order in which they are shown. */
 const SECTIONS: ReadonlyMap<string, Section> = new Map<string, Section>([
-  ['Server', (port, status) => serverFields(port, status, modeOf(port), port.settings.port)],
+  ['Server', (port, status, view) => serverFields(port, status, modeOf(view), port.settings.port)],
   ['Clients', clients],
   ['Memory', memory],
   ['Persistence', persistence],
@@ -90,9 +92,12 @@ export const infoCommands: readonly LocalCommand[] = localCommands('server', [
     differs: `${ONE_NODE} Adds the sections Raft and Locks; leaves out fields that do not apply here. ${PROXY_IS_PRIMARY}`,
     since: '1.0.0',
     complexity: 'O(n) in the nodes',
-    run({ port }, args, reply) {
+    run(connection, args, reply) {
+      const { port } = connection;
       const status = port.engine.status();
-      const sections = [...SECTIONS].map(([title, section]) => [title, () => section(port, status)] as const);
+      const sections = [...SECTIONS].map(
+        ([title, section]) => [title, () => section(port, status, connection)] as const,
+      );
       reply.verbatim('txt', infoText(args, sections));
     },
   },
@@ -322,7 +327,7 @@ function stats({
  * Redis's offsets count bytes; here they count log entries. A follower that acts as a primary keeps the
  * fields of a replica, which monitors read.
  */
-function replication({ engine, isPrimary }: PortContext, status: NodeStatus): Fields {
+function replication({ engine }: PortContext, status: NodeStatus, { isPrimary }: ClientView): Fields {
   const common: Fields = [
     ['master_failover_state', 'no-failover'],
     ['master_replid', hashedName(status.clusterId)],
@@ -432,8 +437,8 @@ function latencyStatistics({ engine }: PortContext): Fields {
 /**
  * `cluster_enabled` is 1 by default even at a proxy, because the cluster client of redis-py requires that.
  */
-function cluster({ shards, settings }: PortContext): Fields {
-  const enabled = ['cluster_enabled', Number(settings.clusterEnabled)] as const;
+function cluster({ shards }: PortContext, _status: NodeStatus, view: ClientView): Fields {
+  const enabled = ['cluster_enabled', Number(view.clusterEnabled)] as const;
   if (shards?.isSharded !== true) return [enabled];
   const { name, slots, state } = shards.own;
   return [

@@ -73,6 +73,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'failover',
+      actsOnNode: true,
       consistency: 'node',
       audit: 'operations',
       arity: -1,
@@ -87,6 +88,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'shutdown',
+      actsOnNode: true,
       consistency: 'node',
       audit: 'operations',
       arity: -1,

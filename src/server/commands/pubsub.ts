@@ -3,7 +3,7 @@ import { NameFilter } from '../../store/commands/scan-options.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { ALL_KEYS } from '../../store/commands/positions.ts';
-import type { LocalCommand, ClientConnection, PortContext } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { needMemory } from './need-memory.ts';
 import { type Space, subscriptionBytes, type SubscriptionView } from '../pubsub/subscriptions.ts';
 import { container, localCommands, type LocalSpec, withDefaults } from './container.ts';
@@ -95,8 +95,8 @@ function pair(
 }
 
 /** Clients of a Redis Cluster add up the replies of all nodes, so there each node reports only its own. */
-function viewOf({ settings, subscriptions, subscriberCounts }: PortContext): SubscriptionView {
-  return settings.clusterEnabled ? subscriptions : subscriberCounts;
+function viewOf({ clusterEnabled, port }: ClientConnection): SubscriptionView {
+  return clusterEnabled ? port.subscriptions : port.subscriberCounts;
 }
 
 /** Replies with the names that match, sorted so that the order of subscription does not matter. */
@@ -118,7 +118,7 @@ function replyCounts(
   reply.array(2 * names.length);
   for (const name of names) {
     reply.bulk(name);
-    reply.integer(viewOf(connection.port).count(space, name));
+    reply.integer(viewOf(connection).count(space, name));
   }
 }
 
@@ -149,7 +149,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Lists the channels with subscribers.',
         since: '2.8.0',
-        run: ({ port }, args, reply) => replyMatching(viewOf(port).names('channels'), args[2], reply),
+        run: (connection, args, reply) => replyMatching(viewOf(connection).names('channels'), args[2], reply),
       },
       {
         name: 'numsub',
@@ -165,7 +165,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         summary: 'Returns the number of patterns with subscribers.',
         since: '2.8.0',
         complexity: 'O(N) where N is the number of patterns',
-        run: ({ port }, _args, reply) => reply.integer(viewOf(port).patterns),
+        run: (connection, _args, reply) => reply.integer(viewOf(connection).patterns),
       },
       {
         name: 'shardchannels',
@@ -173,7 +173,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Lists the shard channels with subscribers.',
         since: '7.0.0',
-        run: ({ port }, args, reply) => replyMatching(viewOf(port).names('shards'), args[2], reply),
+        run: (connection, args, reply) => replyMatching(viewOf(connection).names('shards'), args[2], reply),
       },
       {
         name: 'shardnumsub',

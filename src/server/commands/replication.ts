@@ -5,7 +5,7 @@ import { NOTHING } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { CLUSTER_DISABLED } from '../../common/hidden-cluster.ts';
 import { portFor } from '../reports/status.ts';
-import type { LocalCommand, ClientConnection, PortContext, ReplicaRequest } from './context.ts';
+import type { LocalCommand, ClientConnection, ReplicaRequest } from './context.ts';
 import { localCommands } from './container.ts';
 import { writeValue } from './reply-value.ts';
 import { limitText } from '../../store/limit-errors.ts';
@@ -15,7 +15,7 @@ export const PROXY_IS_PRIMARY =
   'A [proxy](../guides/clients.md#proxy-mode---proxy) reports itself as a master, and is not listed as a replica.';
 
 /** Returns the kind of server that INFO and HELLO report. */
-export function modeOf({ proxy }: PortContext): 'standalone' | 'cluster' {
+export function modeOf({ proxy }: Pick<ClientConnection, 'proxy'>): 'standalone' | 'cluster' {
   return proxy ? 'standalone' : 'cluster';
 }
 
@@ -107,9 +107,9 @@ export const replicationCommands: readonly LocalCommand[] = [
       differs: NOTHING,
       since: '3.0.0',
       complexity: 'O(1)',
-      run({ port }, _args, reply) {
+      run({ clusterEnabled }, _args, reply) {
         // READONLY and READWRITE have an effect without cluster mode, so they still work, as in Valkey.
-        if (!port.settings.clusterEnabled) rejectWith(CLUSTER_DISABLED);
+        if (!clusterEnabled) rejectWith(CLUSTER_DISABLED);
         reply.ok();
       },
     },
@@ -131,7 +131,7 @@ function role(connection: ClientConnection, _args: readonly string[], reply: Rep
     ]);
     return writeValue(reply, ['master', status.commitIndex, followers]);
   }
-  if (connection.port.isPrimary) return writeValue(reply, ['master', status.commitIndex, []]);
+  if (connection.isPrimary) return writeValue(reply, ['master', status.commitIndex, []]);
   const leader = engine.leaderAddress();
   const state = leader === null ? 'connect' : status.fetching ? 'sync' : 'connected';
   writeValue(reply, ['slave', leader?.host ?? '', portFor(connection, leader), state, status.appliedIndex]);
@@ -158,7 +158,7 @@ function waitForLogs(connection: ClientConnection, args: readonly string[], repl
     reply.error(
       'ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled. Start the node with --fsync always',
     );
-  else if (local === 1 && !connection.port.engine.leading && !connection.port.proxy)
+  else if (local === 1 && !connection.port.engine.leading && !connection.proxy)
     reply.error(limitText(NODE_LIMIT_ERRORS.waitAtFollower));
   else {
     const writeReply: ReplicaRequest['writeReply'] = (writer, have, isLocal) =>

@@ -73,7 +73,10 @@ function replconf(connection: ClientConnection, args: readonly string[], reply: 
 
 function sync(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
   const { eof = false, rdbOnly = false, functionsOnly = false, slots = false } = wishes.get(connection) ?? {};
-  const { proxy, shards, engine } = connection.port;
+  const {
+    proxy,
+    port: { shards, engine },
+  } = connection;
   const expectsAllKeys = proxy && !functionsOnly && !slots;
   if (expectsAllKeys) shards?.crossSlot.countUnsupported('sync', 'atProxy', connection, engine.now());
   const copies = connection.port.copies();

@@ -1,6 +1,7 @@
 /** Finds the requests that a log entry can't hold, or that need a newer version of the cluster. */
 import { type Call, decidesOutcome, hasEffect } from '../../store/command.ts';
 import { tooNew, unloggable, unloggableRead } from '../../store/encoding/logged.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { Request } from './request.ts';
 
@@ -42,5 +43,10 @@ function unreadableCallOrRead(call: Call, version: number, once: Once | null): s
 
 function unreadableCall(call: Call, version: number, once: Once | null): string | null {
   if (!decidesOutcome(call.command) && once === null) return null;
+  if (once?.kind === 'link' && version < FORMAT_OF.linkedWrites) return gatewayTooNew(version);
   return tooNew(call, version) ?? unloggable(call, once);
+}
+
+export function gatewayTooNew(version: number): string {
+  return `ERR a gateway needs the cluster version ${FORMAT_OF.linkedWrites}, but this cluster has ${version}; upgrade all nodes, and run kvorum cluster finalize`;
 }

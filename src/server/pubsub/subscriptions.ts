@@ -17,6 +17,7 @@ import type { EventClass } from '../../store/keyspace/listener.ts';
 import { ALL_EVENTS } from '../../store/replicated/settings.ts';
 import { type Space, SPACES } from '../../store/replicated/subscriber-table.ts';
 import type { Push } from '../resp/push.ts';
+import type { Message } from './retained-messages.ts';
 
 export { type Space, SPACES };
 
@@ -42,8 +43,15 @@ export interface Subscriber {
   subscriptionCount: number;
   /** Memory of these subscriptions, in bytes. */
   subscriptionBytes: number;
+  readonly link?: { onSubscription(space: Space, name: string, isSubscribed: boolean): void } | null;
   /** Sends the message asynchronously. `receivers`: how many connections share its bytes. */
   push(push: Push, receivers?: number): void;
+}
+
+/** Where another shard has published a message. */
+interface Origin {
+  readonly shard: string;
+  readonly index: number;
 }
 
 /** Heap that a subscription takes besides its name, if it is the only one to that name. Measured. */
@@ -57,6 +65,8 @@ export function subscriptionBytes(space: Space, name: string): number {
 export class Subscriptions {
   /** Called when the number of subscribers of a name changes. */
   onChanged: ((space: Space, name: string) => void) | null = null;
+  onMessage: ((channel: string, message: string, sharded: boolean, origin: Origin | null) => void) | null =
+    null;
   readonly #spaces = noNames<Set<Subscription>>();
   readonly #patterns = new PrefixIndex<string>();
   #notify: ReadonlySet<string> = new Set();
@@ -77,6 +87,7 @@ export class Subscriptions {
     else there.add(subscription);
     if (there === undefined && space === 'patterns') this.#patterns.add(literalPrefixOf(name), name);
     this.onChanged?.(space, name);
+    subscriber.link?.onSubscription(space, name, true);
     return true;
   }
 
@@ -93,6 +104,7 @@ export class Subscriptions {
     const there = names.get(name);
     there?.delete(subscription);
     this.onChanged?.(space, name);
+    subscriber.link?.onSubscription(space, name, false);
     if (there?.size !== 0) return true;
     names.delete(name);
     if (space === 'patterns') this.#patterns.delete(literalPrefixOf(name), name);
@@ -139,7 +151,8 @@ export class Subscriptions {
   }
 
   /** Delivers a message. Returns the number of subscribers that got it. */
-  message(channel: string, message: string, sharded: boolean): number {
+  message(channel: string, message: string, sharded: boolean, origin: Origin | null = null): number {
+    this.onMessage?.(channel, message, sharded, origin);
     let receivers = this.#deliver(this.#spaces[sharded ? 'shards' : 'channels'].get(channel), [
       sharded ? 'smessage' : 'message',
       channel,
@@ -154,6 +167,31 @@ export class Subscriptions {
     };
     this.#patterns.some(channel, deliverIfMatching, null);
     return receivers;
+  }
+
+  /** Returns the number of subscribers that would get a message. */
+  receivers(channel: string, sharded: boolean): number {
+    let receivers = this.count(sharded ? 'shards' : 'channels', channel);
+    const countIfMatching = (pattern: string): boolean => {
+      if (matchesGlob(pattern, channel)) receivers += this.count('patterns', pattern);
+      return false;
+    };
+    if (!sharded && this.patterns > 0) this.#patterns.some(channel, countIfMatching, null);
+    return receivers;
+  }
+
+  /** Delivers an earlier message to one subscriber, if it would get that message now. */
+  deliverTo(subscriber: Subscriber, [channel, message, sharded]: Message): void {
+    const { channels, patterns, shards } = subscriber.subscribed;
+    if ((sharded ? shards : channels).has(channel))
+      subscriber.push(pushOf([sharded ? 'smessage' : 'message', channel, message]));
+    if (sharded || patterns.size === 0) return;
+    const deliverIfMatching = (pattern: string): boolean => {
+      if (patterns.has(pattern) && matchesGlob(pattern, channel))
+        subscriber.push(pushOf(['pmessage', pattern, channel, message]));
+      return false;
+    };
+    this.#patterns.some(channel, deliverIfMatching, null);
   }
 
   /** Selects the keyspace events that become messages, by the flags of `notify-keyspace-events`. */

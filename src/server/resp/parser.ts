@@ -127,6 +127,11 @@ export class RequestParser {
     return this.#end - this.#at + this.incompleteBytes;
   }
 
+  /** Bytes that follow the request that `next` has just returned. */
+  get unparsed(): number {
+    return this.#end - this.#at;
+  }
+
   /** Memory of the request that is arriving, which {@link reject} frees. */
   get incompleteBytes(): number {
     if (this.#missing === 0 || this.#rejection !== null) return 0;

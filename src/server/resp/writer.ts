@@ -63,7 +63,7 @@ export class RespWriter implements ReplyWriter {
   protocol: 2 | 3 = 2;
 
   readonly #limit: number;
-  readonly #onError: ((text: string) => void) | null;
+  readonly #onError: ((text: string) => string) | null;
   readonly #onSlab: (() => void) | null;
   #slab: Buffer = NO_SLAB;
   /** Whether `take` has returned bytes of the slab, which must then never be overwritten. */
@@ -79,12 +79,12 @@ export class RespWriter implements ReplyWriter {
   #overflowed = false;
 
   /**
-   * `limit`: maximum buffered bytes, checked slab by slab. `onError`: called for each error. `onSlab`: called
-   * when a slab is full, or a long value was copied.
+   * `limit`: maximum buffered bytes, checked slab by slab. `onError`: returns the text to write.
+   * `onSlab`: called when a slab is full, or a long value was copied.
    */
   constructor(
     limit: number = OUTPUT_BYTES_MAX,
-    onError: ((text: string) => void) | null = null,
+    onError: ((text: string) => string) | null = null,
     onSlab: (() => void) | null = null,
   ) {
     this.#limit = limit;
@@ -206,8 +206,7 @@ export class RespWriter implements ReplyWriter {
   }
 
   error(text: string): void {
-    this.#onError?.(text);
-    this.#line(0x2d, withoutLineBreaks(text));
+    this.#line(0x2d, withoutLineBreaks(this.#onError?.(text) ?? text));
   }
 
   integer(value: number | bigint): void {

@@ -9,7 +9,7 @@ import { StoreEvents } from '../engine/store-events.ts';
 import { ManualClock } from './clock.ts';
 
 /** Each event-loop turn takes time, so that a batch does not wait forever for more requests. */
-class TurningClock extends ManualClock {
+export class TurningClock extends ManualClock {
   override soon(callback: () => void): void {
     super.soon(() => ((this.now += 0.01), callback()));
   }

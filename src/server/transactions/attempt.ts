@@ -8,11 +8,7 @@ import { ByteReader } from '../../store/base/bytes.ts';
 import type { Watch } from '../../store/command.ts';
 import { encodedError } from '../../store/encoding/encoded-reply.ts';
 import { mayBeSlow } from '../../store/estimate.ts';
-import {
-  KEPT_REPLY_BYTES_MAX,
-  NOT_KEPT_NOT_APPLIED,
-  type Once,
-} from '../../store/replicated/exactly-once.ts';
+import { keptBytesMaxOf, NOT_KEPT_NOT_APPLIED, type Once } from '../../store/replicated/exactly-once.ts';
 import { joined, type Ranges } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { callOfPrepare } from '../../store/commands/two-phase-commit.ts';
@@ -274,7 +270,7 @@ export class Attempt {
     const coordinator = this.#coordinator;
     const numbers = Object.fromEntries(this.#participants.map(({ name, number }) => [name, number]));
     const substitute = isRolledBack === true ? encodedError(NOT_KEPT_NOT_APPLIED) : null;
-    const kept = once === null ? null : reply.length <= KEPT_REPLY_BYTES_MAX ? reply : substitute;
+    const kept = once === null ? null : reply.length <= keptBytesMaxOf(once, true) ? reply : substitute;
     const { result, error, mayBeApplied } = await outbox.deliver(coordinator.name, {
       type: 'decide',
       id: this.id,

@@ -6,6 +6,8 @@
  * head      := u8                          kind (low 4 bits) | flags (high 4 bits)
  * name      := session  sequence  user     with flag 1      identifies an idempotent write, see `exactly-once.ts`
  *            | key  fingerprint  since     with flag 2      (absent if neither flag is set)
+ *            | sender  attempt  position  unacknowledged  since  isResent:u8  count  { audience  receivers }*
+ *                                          with both: see `linked-writes.ts`
  * user      := 0 | 1 string
  * watches   := count  { key  version  [database] }*
  * arguments := count  string*              the first is the command's name
@@ -19,9 +21,10 @@ import { invariant } from '../base/invariant.ts';
 import type { Watch } from '../command.ts';
 import { DATABASES_MAX } from '../entry-format.ts';
 import type { Once } from '../replicated/exactly-once.ts';
+import { type LinkedWrite, NO_RECEIVERS } from '../replicated/linked-writes.ts';
 
 const FLAG = { session: 0x10, key: 0x20 } as const;
-/** The bits of a head that indicate whether a session and sequence or an idempotency key follows. */
+/** The bits of a head that indicate which kind of idempotency id follows. */
 export const ONCE_BITS: number = FLAG.session | FLAG.key;
 
 /** Writes the head of an operation and its idempotency id, if any. `bits`: the kind and other flags. */
@@ -32,6 +35,19 @@ export function writeHead(writer: ByteWriter, bits: number, once: Once | null): 
     writer.varint(once.session);
     writer.varint(once.sequence);
     writeUser(writer, once.user);
+  } else if (once.kind === 'link') {
+    writer.byte(bits | ONCE_BITS);
+    writer.string(once.sender);
+    writer.varint(once.attempt);
+    writer.varint(once.position);
+    writer.varint(once.position - once.acknowledged);
+    writer.varint(once.since);
+    writer.byte(Number(once.isResent));
+    writer.varint(once.receivers.length);
+    for (const [audience, count] of once.receivers) {
+      writer.string(audience);
+      writer.varint(count);
+    }
   } else {
     writer.byte(bits | FLAG.key);
     writer.string(once.key);
@@ -60,9 +76,31 @@ export function readOnce(reader: ByteReader, head: number, hasUser = true, hasSi
       const since = hasSince ? reader.varint('a time') : 0;
       return since === 0 ? { kind: 'key', key, fingerprint } : { kind: 'key', key, fingerprint, since };
     }
-    default:
-      return reader.fail('corrupt operation: both a session and an idempotency key');
+    default: {
+      const sender = reader.string('a sender');
+      const attempt = reader.varint('an attempt');
+      const position = reader.varint('a position');
+      const acknowledged = position - reader.varint('a length');
+      const since = reader.varint('a time');
+      const isResent = reader.byte('a flag') !== 0;
+      return {
+        kind: 'link',
+        sender,
+        attempt,
+        position,
+        acknowledged,
+        since,
+        isResent,
+        receivers: readReceivers(reader),
+      };
+    }
   }
+}
+
+function readReceivers(reader: ByteReader): LinkedWrite['receivers'] {
+  const length = reader.count('the number of channels', 2);
+  if (length === 0) return NO_RECEIVERS;
+  return Array.from({ length }, () => [reader.string('a channel'), reader.varint('a count')]);
 }
 
 /**

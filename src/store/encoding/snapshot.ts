@@ -28,18 +28,21 @@
  *   history   (type 26) := closedAt  (fingerprint  database  version  before)*   see `removal-history.ts`
  *   clock     (type 27) := digits                                see `script-clock.ts`
  *   subscribers (type 28) := (space  name  count)*               see `subscriber-table.ts`
+ *   sender    (type 29) := name  attempt  last  time  horizon    see `linked-writes.ts`; least recently used first
+ *   replies   (type 30) := name  (position  reply)*              same file and order
+ *   horizon   (type 31) := time                                  of the senders, if not 0
  * attributes := version  expiresAt  [age  lease]                the last two from version 8 on
  * ```
  *
  * The bodies of all frames form one stream. A record may continue in the next frame; the header and the end
  * never do. Numbers without a size are varints. Keys, values and replies are strings. The count at the end is
- * the number of the records of types 1 to 6, 13, 21 and 24.
+ * the number of the records of types 1 to 6, 13, 21, 24 and 29 to 31.
  *
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
  * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13. Version 8
  * goes with entries of format 8, and adds 20 to 22. Version 10 adds 24 and 25, and the time of type 3.
- * Version 12 adds 26, and version 13 adds 27 and 28.
+ * Version 12 adds 26, version 13 adds 27 and 28, and version 15 adds 29 to 31.
  *
  * `age` is `version + 1 - createVersion`, which takes one byte for a key that was written once, or 0 if the
  * creation version is unknown.

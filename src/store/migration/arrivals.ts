@@ -195,6 +195,8 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
       );
     case ITEM.name:
       return shard.recordChange('name', once.addMigratedKey(reader, context.format));
+    case ITEM.sender:
+      return shard.recordChange('sender', context.replicated.linkedWrites.merge(reader));
     case ITEM.script: {
       const [sha, body] = [reader.string('a SHA-1'), reader.string('a script')];
       if (reader.remaining === 0) return loadScript(context, sha, body);
@@ -214,6 +216,7 @@ function accept(context: Context, state: ShardState, arrival: IncomingMigration,
     shard.transactions.advanceTime(handover.timestamp ?? handover.time);
   // A source without a horizon may have evicted any key.
   if (format >= FORMAT_OF.idempotencyHorizon) once.raiseHorizon(handover.horizon ?? handover.time);
+  context.replicated.linkedWrites.mergeHorizon(handover.senderHorizon ?? 0);
   addCopies(context, handover.leases ?? []);
   for (const database of handover.databases) databases.at(database).raiseRemovals();
   const events = shard.withheld.take(arrival.move.slots);

@@ -199,7 +199,12 @@ export class ChunkReader {
       if (evictable !== undefined) item.varint(evictable.stamp);
     } else {
       invariant(subject !== 'database', 'a migration tracks no whole databases');
-      const record = subject === 'session' ? once.recordOfSession(Number(name)) : once.recordOfKey(name);
+      const record =
+        subject === 'session'
+          ? once.recordOfSession(Number(name))
+          : subject === 'name'
+            ? once.recordOfKey(name)
+            : source.linkedWrites.recordOf(name);
       if (record === undefined) return true;
       item.byte(ITEM[subject]);
       item.characters(record);
@@ -251,10 +256,12 @@ function cutoverOf(source: Source, epoch: number): Cutover {
   const { databases, shard, once, time, leasesReceived } = source;
   const leases = leasesAbove(source, leasesReceived, Infinity);
   const timestamp = shard.transactions.time;
+  const senderHorizon = source.linkedWrites.horizon;
   return {
     ...(leases.length > 0 && { leases }),
     ...(timestamp > time && { timestamp }),
     ...(source.format >= FORMAT_OF.idempotencyHorizon && { horizon: once.horizon }),
+    ...(senderHorizon > 0 && { senderHorizon }),
     epoch,
     time,
     databases: databases.all.flatMap(({ database, removals }) => (removals.some(Boolean) ? [database] : [])),

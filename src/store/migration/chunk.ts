@@ -26,6 +26,8 @@ export interface Cutover {
   readonly sessionHorizon?: number | undefined;
   /** The horizon of the source's idempotency keys. From log format 10 on. */
   readonly horizon?: number;
+  /** The horizon of the source's `LinkedWrites`, if it has one. */
+  readonly senderHorizon?: number;
   /** The leases that the target had not received from the first shard, if any. From log format 8 on. */
   readonly leases?: readonly LeaseTerms[];
 }

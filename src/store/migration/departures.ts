@@ -65,6 +65,7 @@ export function offer(context: Context, state: ShardState, asked: Attempt, move:
   shard.update();
   for (const id of once.sessionIds()) shard.recordChange('session', String(id));
   for (const key of once.keyNames()) shard.recordChange('name', key);
+  for (const name of context.replicated.linkedWrites.names()) shard.recordChange('sender', name);
   for (const sha of meta.entries('scripts').keys()) shard.recordChange('script', sha);
   for (const sha of context.replicated.evalScripts.shas()) shard.recordChange('script', sha);
   return null;

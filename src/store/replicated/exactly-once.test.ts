@@ -8,7 +8,7 @@ import { FORMAT_MAX, FORMAT_OF, FORMAT_FIRST } from '../entry-format.ts';
 import {
   KEPT_REPLY_BYTES_MAX,
   KEYS_KEPT,
-  type Once,
+  type NamedWrite,
   ExactlyOnceTable,
   proposedSince,
   SESSIONS_MAX,
@@ -36,7 +36,7 @@ class Leader {
   }
 
   /** Runs a command. `once` makes a write idempotent. */
-  run(once: Once | null, ...args: string[]): Reply {
+  run(once: NamedWrite | null, ...args: string[]): Reply {
     const command = dataCommandOf(args)!;
     const recorder = new Recorder();
     this.repeated = false;
@@ -54,7 +54,7 @@ class Leader {
     return recorder.replies[0] ?? null;
   }
 
-  transaction(once: Once, ...calls: Call[]): Reply {
+  transaction(once: NamedWrite, ...calls: Call[]): Reply {
     const recorder = new Recorder();
     this.#batch.addTransaction(calls, [], once);
     this.#entry(() => {
@@ -93,13 +93,13 @@ class Leader {
   }
 }
 
-const session = (id: number, sequence: number, user?: string): Once => ({
+const session = (id: number, sequence: number, user?: string): NamedWrite => ({
   kind: 'session',
   session: id,
   sequence,
   user,
 });
-const key = (name: string, fingerprint = 'f'): Once => ({ kind: 'key', key: name, fingerprint });
+const key = (name: string, fingerprint = 'f'): NamedWrite => ({ kind: 'key', key: name, fingerprint });
 const code = (reply: Reply): string => (reply instanceof Error ? reply.message.split(' ')[0]! : '');
 
 let leader: Leader;

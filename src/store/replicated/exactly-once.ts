@@ -3,7 +3,7 @@
  * reply, or an unknown outcome, retries the write with the same id. A node that finds this id in the
  * replicated table returns the reply of the first run.
  *
- * There are two ways to identify a write:
+ * A gateway's writes are in `linked-writes.ts`. Other clients have two ways to identify a write:
  * - **Session and sequence number**: a client opens a session and numbers its writes 1, 2, 3, …. The numbers
  *   have no gaps, so every write up to the last number is known to have run, whether or not its reply is
  *   still stored. A session belongs to the user who opened it, is invisible to others, and is deleted with
@@ -27,8 +27,8 @@
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { LruTable } from '../base/lru-table.ts';
-import type { DigestTerm, StateKind, StateRecord } from './kind.ts';
-import { absorb, mix } from '../base/word-hash.ts';
+import { type DigestTerm, orderedDigest, type StateKind, type StateRecord } from './kind.ts';
+import { LINKED_REPLY_BYTES_MAX, LINKED_SHARED_BYTES_MAX, type LinkedWrite } from './linked-writes.ts';
 
 /** Maximum number of sessions. Opening another one evicts the least recently used. */
 export const SESSIONS_MAX = 10_000;
@@ -70,7 +70,10 @@ export const NOT_KEPT_NOT_APPLIED =
 const NOT_RUN = '\xff';
 
 /** The idempotency id of a write that must not run twice. */
-export type Once =
+export type Once = NamedWrite | LinkedWrite;
+
+/** An id that the client has chosen. */
+export type NamedWrite =
   /** `user`: the author of the write. Missing in older entries. */
   | {
       readonly kind: 'session';
@@ -85,6 +88,12 @@ export type Once =
       readonly fingerprint: string;
       readonly since?: number | undefined;
     };
+
+/** Returns the longest reply that is stored. `isShared`: whether it passes through another shard. */
+export function keptBytesMaxOf({ kind }: Once, isShared = false): number {
+  if (kind !== 'link') return KEPT_REPLY_BYTES_MAX;
+  return isShared ? LINKED_SHARED_BYTES_MAX : LINKED_REPLY_BYTES_MAX;
+}
 
 /** The format and the log time of the open entry. */
 interface OpenEntry {
@@ -130,7 +139,7 @@ interface Keyed {
   readonly time: number;
 }
 
-const RUN: Verdict = { kind: 'run' };
+export const RUN: Verdict = { kind: 'run' };
 
 /** The names are part of the digest. */
 const RECORD_TYPE = { session: 2, key: 3, takenKey: 13, horizon: 24 } as const;
@@ -217,7 +226,7 @@ export class ExactlyOnceTable implements StateKind {
    * Decides how to handle a write, and marks its session or key as recently used.
    * `gaps`: whether sequence numbers may be skipped.
    */
-  check(once: Once, entry: OpenEntry, gaps = false): Verdict {
+  check(once: NamedWrite, entry: OpenEntry, gaps = false): Verdict {
     if (once.kind === 'key') return this.#checkKey(once, entry);
     const user = entry.format < FORMAT_OF.sessionUsers ? null : (once.user ?? null);
     return this.#checkSession(once.session, once.sequence, user, gaps);
@@ -227,7 +236,7 @@ export class ExactlyOnceTable implements StateKind {
    * Call this after a write ran. `reply`: its encoded reply, or null if that can't be stored. `time`: see
    * {@link Keyed}.
    */
-  record(once: Once, reply: string | null, time = 0): void {
+  record(once: NamedWrite, reply: string | null, time = 0): void {
     const kept = reply ?? NOT_KEPT;
     if (once.kind === 'key') {
       const { key, fingerprint } = once;
@@ -380,7 +389,7 @@ export class ExactlyOnceTable implements StateKind {
   }
 
   digest(): Iterable<DigestTerm> {
-    return this.recordCount === 0 ? [] : orderedDigest(this.records());
+    return this.recordCount === 0 ? [] : orderedDigest(this.records(), RECORD_TYPE);
   }
 
   /** The restored session or key becomes the most recently used one. */
@@ -454,20 +463,6 @@ function readKey(reader: ByteReader, readsTime: boolean): [key: string, keyed: K
   const reply = reader.string('a reply');
   const time = readsTime && reader.remaining > 0 ? reader.varint('a time') : 0;
   return [key, { fingerprint, reply, time }, key.length + fingerprint.length + reply.length];
-}
-
-/** One term for all records, because their order decides which one is evicted next. */
-function* orderedDigest(records: Iterable<StateRecord>): Generator<DigestTerm, void> {
-  const names = new Map<number, string>(Object.entries(RECORD_TYPE).map(([name, type]) => [type, name]));
-  let one = 0x1b87_3593;
-  let other = 0x27d4_eb2f;
-  for (const { type, body } of records) {
-    one = absorb(mix(absorb(one, names.get(type) ?? ''), body.length), body);
-    other = mix(absorb(other, body), body.length);
-    // Adds nothing to the sum, but lets an incremental digest pause.
-    yield [0, 0];
-  }
-  yield [one, other];
 }
 
 const RECORD_BUFFER_BYTES = 1024;

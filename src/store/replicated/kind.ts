@@ -1,6 +1,6 @@
 /** The interface of all replicated state besides keys. `replicated-state.ts` lists the kinds. */
 import type { ByteReader } from '../base/bytes.ts';
-import { absorb } from '../base/word-hash.ts';
+import { absorb, mix } from '../base/word-hash.ts';
 
 /** A record of a snapshot. */
 export interface StateRecord {
@@ -40,4 +40,21 @@ export function digestTermOf({ body }: Pick<StateRecord, 'body'>): DigestTerm {
 
 export function* digestTermsOf(records: Iterable<StateRecord>): Generator<DigestTerm, void> {
   for (const record of records) yield digestTermOf(record);
+}
+
+/** One term for all records, because their order decides which one is evicted next. */
+export function* orderedDigest(
+  records: Iterable<StateRecord>,
+  types: Readonly<Record<string, number>>,
+): Generator<DigestTerm, void> {
+  const names = new Map<number, string>(Object.entries(types).map(([name, type]) => [type, name]));
+  let one = 0x1b87_3593;
+  let other = 0x27d4_eb2f;
+  for (const { type, body } of records) {
+    one = absorb(mix(absorb(one, names.get(type) ?? ''), body.length), body);
+    other = mix(absorb(other, body), body.length);
+    // Adds nothing to the sum, but lets an incremental digest pause.
+    yield [0, 0];
+  }
+  yield [one, other];
 }

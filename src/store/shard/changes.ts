@@ -10,9 +10,9 @@ import { LinkedMap } from '../base/linked-map.ts';
 
 /**
  * What has changed: a key (identified by its database number), a session, an idempotency key (`name`), a
- * script, or a whole database.
+ * gateway's sender, a script, or a whole database.
  */
-export type Subject = number | 'session' | 'name' | 'script' | 'database';
+export type Subject = number | 'session' | 'name' | 'sender' | 'script' | 'database';
 
 /**
  * If the list of changes exceeds this size, the copy is aborted, because the slots change faster than they

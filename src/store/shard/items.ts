@@ -10,6 +10,7 @@
  * removed (kind 5) := database  key
  * session (kind 6), name (kind 7)             the records of `exactly-once.ts`
  * script  (kind 8) := sha  text  [stamp]      see `eval-scripts.ts`; ignored before log format 10
+ * sender  (kind 9)                            see `linked-writes.ts`; from log format 15 on
  * head    := database  key  version  expiresAt  idleSeconds  frequency
  * tail    := createVersion  lease             left out if both are 0
  * ```
@@ -32,6 +33,7 @@ export const ITEM = {
   session: 6,
   name: 7,
   script: 8,
+  sender: 9,
 } as const;
 
 /** Approximate size of a part. Strings up to this size are sent as a single item. */

@@ -1,4 +1,5 @@
 /** All mutations, by the name that `--group` takes. */
+import { LINK_GUARDS } from './links.ts';
 import { MUTATIONS, type Mutation, type TestedMutation } from './mutations.ts';
 import { SLOW_ENTRIES } from './slow-entries.ts';
 import { UNIT_TESTED } from './unit-tested.ts';
@@ -10,6 +11,7 @@ export const GROUPS: Readonly<Record<string, Mutations>> = {
   simulated: MUTATIONS,
   'read-lease': READ_LEASE_GUARDS,
   'slow-entries': SLOW_ENTRIES,
+  links: LINK_GUARDS,
   'unit-tested': UNIT_TESTED,
 };
 

@@ -448,8 +448,8 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'paused-writes',
     fault: 'a follower forwards the writes that have waited while it was paused',
     file: 'server/abandonment/client-wait.ts',
-    find: 'return this.#isAbandoned;',
-    replace: 'return false;',
+    find: 'return this.#isAbandoned ||',
+    replace: 'return',
     world: 'node',
   },
   {

@@ -292,8 +292,8 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-gap-told',
     fault: 'subscribers miss messages of another shard without being disconnected',
-    file: 'server/shards/map/long-poll.ts',
-    find: 'if (after < this.#floor) return null;',
+    file: 'server/pubsub/retained-messages.ts',
+    find: 'if (index < this.floor) return null;',
     replace: '',
   },
   // --- The sweep -------------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
  * Every process has a subscriber to all channels. It must receive the messages of each shard's log in order
  * and without gaps, or else be disconnected.
  */
-import type { Message } from '../../../src/server/shards/rpc.ts';
+import type { Message } from '../../../src/server/pubsub/retained-messages.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import type { Group } from './group.ts';
 import type { SimNode } from './node.ts';

@@ -619,7 +619,8 @@ export class Waiter extends ClientWrapper implements Waits {
     this.#wokenFor = key;
     this.#queues.countRetry(this, key, 1);
     const { database } = this.#queues;
-    return { kind: 'command', client: this, database, command: this.command, args, once: null, waits: this };
+    const { command, once } = this.request;
+    return { kind: 'command', client: this, database, command, args, once, waits: this };
   }
 
   /** Ends the wait. This is deferred while a retry in flight, or the leader, may still serve the client. */
@@ -651,6 +652,8 @@ export class Waiter extends ClientWrapper implements Waits {
   }
 
   offerToLeader(): void {
+    // The leader's queues know no idempotency ids.
+    if (this.request.once !== null) return;
     if (this.isWaiting && this.anyLeader && this.command.write && this.#queues.moveToLeader(this))
       this.#state = 'atLeader';
   }
@@ -756,7 +759,7 @@ export class Waiter extends ClientWrapper implements Waits {
 /** Runs a blocking command: a write in the open entry, a read at `now` (ms since 1970). */
 export function runOrWait(
   store: StateMachine,
-  { command, args, client, database }: CommandRequest,
+  { command, args, client, database, once }: CommandRequest,
   waits: Waits,
   now: number,
 ): Outcome {
@@ -768,7 +771,7 @@ export function runOrWait(
     holdsOtherType(store.peek(keysOf(command, args)[0] ?? '', database), command);
   const reply = muted ? noReply : client.reply;
   const wait = command.write
-    ? store.executeOrWait(command, args, reply, database)
+    ? store.executeOrWait(command, args, reply, database, once)
     : store.readOrWait(command, args, reply, now, database);
   if (wait === null && !muted) return REPLIED;
   const seen = (wait?.keys ?? []).map((key) => ({ key, version: store.version(key, store.time, database) }));

@@ -39,12 +39,12 @@ export class EntryWaits {
 
   /** Runs the request in the open entry. Returns null if it waits: {@link end} then completes it. */
   run(request: CommandRequest, keys: readonly string[]): Outcome | null {
-    const { command, client, database = 0 } = request;
+    const { command, client, database = 0, once } = request;
     const store = this.#store;
     const activity = this.#activity;
     const run = (args: readonly string[]): Wait | null => {
       activity.starts(command, client.identity);
-      const wait = store.executeOrWait(command, args, client.reply, database);
+      const wait = store.executeOrWait(command, args, client.reply, database, once);
       if (wait !== null) return wait;
       activity.ran(args, client.identity);
       if (this.#waiting.delete(request)) this.#served.push(request);

@@ -21,6 +21,8 @@ export function emptyPollsOf(
     if (request.kind === 'text') return null;
     if (!isWrite(request) || batch.skips(request)) continue;
     if (request.kind !== 'command' || request.waits === undefined) return null;
+    // Only the log knows whether an earlier attempt has popped an element, and can fence one that still may.
+    if (request.once?.kind === 'link' && request.once.isResent) return null;
     const { database = 0 } = request;
     const wait = waitOfEmptyPoll(store, request, database, now);
     if (wait === null) return null;

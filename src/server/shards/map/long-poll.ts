@@ -4,26 +4,17 @@
  *
  * Messages are numbered by log index, so a poller can resume at any node without losing or reordering any.
  */
-import { heapBytes } from '../../../memory/heap.ts';
 import { fnv1a } from '../../../store/base/fnv.ts';
 import { FIRST_MAP } from '../../../store/slots/state.ts';
 import type { ClientAddress } from '../../../transport/identity.ts';
 import { hostOf, isWildcard } from '../../addresses.ts';
 import { majorityOf } from '../../routing/replica-count.ts';
 import { readIndexRound, Signal, type ShardNode } from '../node.ts';
-import type { Message, PollResult, RpcRequest, ShardView } from '../rpc.ts';
+import { type Message, RetainedMessages } from '../../pubsub/retained-messages.ts';
+import type { PollResult, RpcRequest, ShardView } from '../rpc.ts';
 
 /** Long-poll timeout. When it expires, the node responds even if nothing has changed. */
 export const LONG_POLL_MS = 1000;
-const RETENTION_MS = 30_000;
-const RETAINED_BYTES_MAX = Math.min(32 * 2 ** 20, heapBytes() / 32);
-const MESSAGE_OVERHEAD_BYTES = 128;
-
-interface RetainedMessage {
-  readonly index: number;
-  readonly at: number;
-  readonly message: Message;
-}
 
 export function viewOf({ engine, settings, store: { shard, format } }: ShardNode): ShardView {
   const { term, leader, members } = engine.status();
@@ -54,22 +45,18 @@ export class PollResponder {
   readonly #node: ShardNode;
   readonly #changed: Signal;
   #stamp = 0;
-  #retained: RetainedMessage[] = [];
-  #first = 0;
-  #bytes = 0;
-  /** All messages after this log index are retained. */
-  #floor: number;
+  readonly #retained: RetainedMessages;
 
   constructor(node: ShardNode) {
     const { store, engine, clock } = node;
     this.#node = node;
     this.#changed = new Signal(clock);
-    this.#floor = store.appliedIndex;
+    this.#retained = new RetainedMessages(clock, store.appliedIndex);
     engine.events.watch({
-      message: (channel, message, sharded) => this.#retain([channel, message, sharded]),
+      message: (channel, message, sharded) => this.#retain(channel, message, sharded),
       shardChanged: () => this.#hasReleased || this.#changed.notify(),
       metaChanged: () => this.#changed.notify(),
-      restored: () => (this.#floor = store.appliedIndex),
+      restored: () => (this.#retained.floor = store.appliedIndex),
     });
   }
 
@@ -77,7 +64,7 @@ export class PollResponder {
   poll(): void {
     if (this.#changed.isAwaited && !this.#hasReleased && stampOf(viewOf(this.#node)) !== this.#stamp)
       this.#changed.notify();
-    this.#dropOld();
+    this.#retained.dropOld();
   }
 
   respond({ stamp, after, sharded }: RpcRequest<'news'>): Promise<PollResult> {
@@ -98,7 +85,7 @@ export class PollResponder {
 
   async lastMessageIndex(): Promise<number> {
     await readIndexRound(this.#node);
-    return this.#retained.at(-1)?.index ?? 0;
+    return this.#retained.lastIndex;
   }
 
   /**
@@ -111,44 +98,26 @@ export class PollResponder {
   }
 
   #messagesAfter(after: number, sharded: boolean): Message[] | null {
-    if (after < this.#floor) return null;
-    const from = Math.max(this.#first, this.#retained.findLastIndex(({ index }) => index <= after) + 1);
-    return this.#retained.slice(from).flatMap(({ message }) => (sharded || !message[2] ? [message] : []));
+    return this.#retained.after(after)?.filter((message) => sharded || !message[2]) ?? null;
   }
 
   /**
    * Retains a published message, while its log entry is being applied. Returns the number of subscribers
    * reached, which is always 0.
    */
-  #retain(message: Message): number {
-    const { store, clock } = this.#node;
+  #retain(channel: string, message: string, sharded: boolean): number {
+    const { store } = this.#node;
     const index = store.appliedIndex + 1;
-    if (!store.shard.hasOthers) this.#floor = index;
+    if (!store.shard.hasOthers) this.#retained.floor = index;
     else {
-      this.#dropOld();
-      this.#retained.push({ index, at: clock.monotonic(), message });
-      this.#bytes += bytesOf(message);
+      this.#retained.dropOld();
+      this.#retained.add(index, [channel, message, sharded, index]);
       this.#changed.notify();
     }
     return 0;
-  }
-
-  #dropOld(): void {
-    const since = this.#node.clock.monotonic() - RETENTION_MS;
-    for (let kept; (kept = this.#retained[this.#first]) !== undefined; this.#first++) {
-      if (kept.at > since && this.#bytes <= RETAINED_BYTES_MAX) break;
-      this.#floor = Math.max(this.#floor, kept.index);
-      this.#bytes -= bytesOf(kept.message);
-    }
-    if (2 * this.#first > this.#retained.length)
-      [this.#retained, this.#first] = [this.#retained.slice(this.#first), 0];
   }
 }
 
 function stampOf(view: ShardView): number {
   return fnv1a(JSON.stringify(view));
-}
-
-function bytesOf([channel, message]: Message): number {
-  return channel.length + message.length + MESSAGE_OVERHEAD_BYTES;
 }

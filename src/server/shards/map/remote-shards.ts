@@ -3,6 +3,7 @@
  * the shards report, and the higher epoch wins. A stale map costs a request an extra hop, but never causes a
  * wrong reply.
  */
+import type { Message } from '../../pubsub/retained-messages.ts';
 import { FORMAT_WRITTEN_MIN } from '../../../store/entry-format.ts';
 import { SLOTS } from '../../../store/slots/slot.ts';
 import { merged, type SlotMap } from '../../../store/slots/slot-map.ts';
@@ -16,7 +17,6 @@ import {
   type RpcOptions,
   sendShardRpc,
   type Claims,
-  type Message,
   type PollResult,
   type RpcRequest,
   type ShardRpcs,
@@ -34,6 +34,8 @@ export interface RemoteShard {
   record: ShardRecord;
   /** Null until the shard has responded. */
   view: ShardView | null;
+  /** This node has received all pub/sub messages after this log index. */
+  completeAfter: number;
   /** The shard's log index up to which its view and pub/sub messages have been received. */
   index: number | null;
   /** Why the last poll failed, or null if it succeeded. */
@@ -53,7 +55,7 @@ export interface RemoteShardWatcher {
   /** Called when another shard has reported its slot map. */
   claimed(claims: Claims): void;
   /** Delivers another shard's pub/sub messages. Null means that some were lost. */
-  messages(messages: readonly Message[] | null): void;
+  messages(messages: readonly Message[] | null, shard: string): void;
 }
 
 export class RemoteShards {
@@ -129,6 +131,7 @@ export class RemoteShards {
           record,
           view: null,
           index,
+          completeAfter: 0,
           problem: null,
           releaseProblem: null,
           failedAt: new Map(),
@@ -215,6 +218,11 @@ export class RemoteShards {
         if (result.view !== null) await this.#checkRelease(remoteShard, url, result.view);
         // After a recovery, a new loop polls this shard. Continuing here would deliver the messages twice.
         if (this.#byName.get(name) !== remoteShard) return;
+        if (!rpc.sharded && this.#watcher.wantsSharded()) {
+          // This response lacks the messages of shard channels, which a new client may be waiting for.
+          remoteShard.completeAfter = remoteShard.index ?? 0;
+          continue;
+        }
         stamp = result.stamp;
         // Resend the claims after a changed view or a failure: the node may have restarted from a stale copy.
         sendsClaims = result.view !== null;
@@ -259,8 +267,10 @@ export class RemoteShards {
     // The first poll gets no messages. A shard that is still empty has had none.
     const hasGap = remoteShard.index === null && view !== null && mayHaveMessages(remoteShard.record, view);
     remoteShard.problem = null;
+    if (remoteShard.index === null || messages === null) remoteShard.completeAfter = index;
     remoteShard.index = Math.max(index, remoteShard.index ?? 0);
-    if (hasGap || messages?.length !== 0) this.#watcher.messages(hasGap ? null : messages);
+    if (hasGap || messages?.length !== 0)
+      this.#watcher.messages(hasGap ? null : messages, remoteShard.record.name);
     this.polled.notify();
     if (view === null) return;
     const newest = before === null || view.term >= before.term ? view : before;

@@ -1,0 +1,205 @@
+/**
+ * Clients of a gateway, with their default settings, while any node fails. `GATEWAY_FAULTS` sets how often.
+ */
+import { Redis } from 'ioredis';
+import { createClient } from 'redis';
+import { describe, expect, test } from 'vitest';
+import { registerLog } from '../../support/node-logs.ts';
+import { Cluster, type NodeProcess } from '../../support/nodes/cluster.ts';
+import { GatewayProcess } from '../../support/nodes/gateway.ts';
+import { Sharded } from '../../support/nodes/sharded.ts';
+import { until } from '../../support/wait.ts';
+
+const FAULTS = Number(process.env['GATEWAY_FAULTS'] ?? 9);
+const PAYLOAD = 'p'.repeat(10_000);
+
+/** Each loop checks every reply, so a write that runs twice, or not at all, is a problem. */
+class Load {
+  readonly problems: string[] = [];
+  readonly #steps: number[] = [];
+  readonly #loops: Promise<unknown>[] = [];
+  readonly #closes: (() => void)[] = [];
+  readonly #port: number;
+  #isRunning = true;
+  #published = 0;
+  #received = 0;
+
+  constructor(port: number) {
+    this.#port = port;
+  }
+
+  async start() {
+    const shared = this.#ioredis();
+    for (const key of ['a', 'b', 'c', 'd'])
+      this.#loop(
+        async () => [await shared.incr(key), await shared.get(key)],
+        (n) => [n, `${n}`],
+      );
+    const nodeRedis = createClient({ url: `redis://127.0.0.1:${this.#port}/1` });
+    await nodeRedis.on('error', (error) => this.problems.push(`node-redis: ${error}`)).connect();
+    this.#closes.push(() => nodeRedis.destroy());
+    this.#loop(
+      () =>
+        Promise.all([
+          nodeRedis.get('mixed'),
+          nodeRedis.incr('mixed'),
+          nodeRedis.get('mixed'),
+          nodeRedis.incr('other'),
+        ]),
+      (n) => [n === 1 ? null : `${n - 1}`, n, `${n}`, n],
+    );
+    this.#loop(
+      () => nodeRedis.multi().incr('a').incr('b').exec(),
+      (n) => [n, n],
+    );
+    this.#loop(
+      () => shared.eval("return redis.call('incr', KEYS[1])", 1, 'script'),
+      (n) => n,
+    );
+    const watcher = this.#ioredis();
+    this.#loop(
+      async () => {
+        await watcher.watch('watched');
+        const value = Number(await watcher.get('watched'));
+        return watcher
+          .multi()
+          .set('watched', value + 1)
+          .get('watched')
+          .exec();
+      },
+      (n) => [
+        [null, 'OK'],
+        [null, `${n}`],
+      ],
+    );
+    for (const queue of ['jobs1', 'jobs3']) this.#queue(shared, queue);
+    await this.#subscribe(shared);
+  }
+
+  #queue(producer: Redis, queue: string) {
+    const worker = this.#ioredis();
+    this.#loop(
+      async (n) => {
+        const [popped] = await Promise.all([worker.blpop(queue, 0), producer.rpush(queue, `${n}${PAYLOAD}`)]);
+        return popped?.[1] === `${n}${PAYLOAD}` || popped?.[1].slice(0, 20);
+      },
+      () => true,
+    );
+  }
+
+  async #subscribe(publisher: Redis) {
+    const subscriber = this.#ioredis();
+    await subscriber.subscribe('news');
+    subscriber.on('message', (_, message) => {
+      if (Number(message) !== ++this.#received)
+        this.problems.push(`message ${message} instead of ${this.#received}`);
+    });
+    this.#loop(
+      async (n) => void (await publisher.publish('news', `${(this.#published = n)}`)),
+      () => undefined,
+    );
+  }
+
+  #ioredis() {
+    const client = new Redis(this.#port);
+    client.on('error', (error) => this.problems.push(`ioredis: ${error}`));
+    client.on('close', () => this.#isRunning && this.problems.push('a connection was closed'));
+    this.#closes.push(() => client.disconnect());
+    return client;
+  }
+
+  #loop(step: (n: number) => Promise<unknown>, expected: (n: number) => unknown) {
+    const at = this.#steps.push(0) - 1;
+    const run = async () => {
+      for (let n = 1; this.#isRunning; this.#steps[at] = n++) expect(await step(n)).toEqual(expected(n));
+    };
+    this.#loops.push(run().catch((error) => this.problems.push(`loop ${at}: ${error}`)));
+  }
+
+  /** Waits until every loop has made further steps. */
+  async progress() {
+    const before = [...this.#steps];
+    await until(
+      'progress of all clients',
+      () => this.problems.length > 0 || this.#steps.every((n, at) => n > before[at]! + 3),
+    );
+    expect(this.problems).toEqual([]);
+  }
+
+  async stop() {
+    this.#isRunning = false;
+    await Promise.all(this.#loops);
+    await until('all messages', () => this.#received >= this.#published);
+    expect(this.problems).toEqual([]);
+  }
+
+  [Symbol.dispose]() {
+    this.#isRunning = false;
+    for (const close of this.#closes) close();
+  }
+}
+
+async function startLoad(nodes: readonly NodeProcess[], stack: AsyncDisposableStack) {
+  const gateway = stack.use(await GatewayProcess.start(nodes));
+  registerLog('gateway', () => gateway.program.out + gateway.program.err);
+  const load = stack.use(new Load(gateway.port));
+  await load.start();
+  await load.progress();
+  return { gateway, load };
+}
+
+async function startShards(count: number, stack: AsyncDisposableStack) {
+  if (count === 1) return { clusters: [stack.adopt(await Cluster.start(3), (each) => each.stop())] };
+  const sharded = stack.adopt(await Sharded.start(count, 3), (each) => each.stop());
+  await sharded.rebalance();
+  return { clusters: [...sharded.shards.values()], sharded };
+}
+
+describe.each([1, 2])('with %i shards', (shards) => {
+  test('crashes, freezes and stops of any node are only a pause', {
+    timeout: 120_000 + 10_000 * FAULTS,
+  }, async () => {
+    await using stack = new AsyncDisposableStack();
+    const { clusters } = await startShards(shards, stack);
+    const { load } = await startLoad(clusters[0]!.nodes, stack);
+    for (let fault = 0; fault < FAULTS; fault++) {
+      const cluster = clusters[fault % shards]!;
+      const node = await (fault % 7 === 6 ? cluster.follower() : cluster.leader());
+      const signal = (['SIGKILL', 'SIGSTOP', 'SIGTERM'] as const)[fault % 3]!;
+      if (signal === 'SIGSTOP') node.process!.kill(signal);
+      else await cluster.kill(node, signal);
+      try {
+        await load.progress();
+      } finally {
+        if (signal === 'SIGSTOP') node.process!.kill('SIGCONT');
+        else await cluster.launch(node);
+      }
+      await cluster.connected();
+      await load.progress();
+    }
+    await load.stop();
+  });
+});
+
+test('slots migrate while the leader of their source crashes', async () => {
+  await using stack = new AsyncDisposableStack();
+  const sharded = stack.adopt(await Sharded.start(2, 3), (each) => each.stop());
+  const [source] = sharded.shards.values();
+  const { load } = await startLoad(source!.nodes, stack);
+  await sharded.rebalance();
+  await source!.restart(await source!.leader(), 'SIGKILL');
+  await load.progress();
+  await load.stop();
+});
+
+test('the gateway learns the members, and outlives the only address that it was given', async () => {
+  await using stack = new AsyncDisposableStack();
+  const cluster = stack.adopt(await Cluster.start(3), (each) => each.stop());
+  const first = await cluster.leader();
+  const { gateway, load } = await startLoad([first], stack);
+  await until('links to all members', async () => (await gateway.metric('nodes')) === 3);
+  await cluster.kill(first, 'SIGKILL');
+  await load.progress();
+  await load.stop();
+  expect(gateway.program.out).toContain(`the leader is 127.0.0.1:${(await cluster.leader()).port}`);
+});
