@@ -1,10 +1,10 @@
 # Three nodes on this machine (docs/operations/docker.md):
 #
 #   docker compose -f docker-compose.cluster.yml up --build --wait
-#   redis-cli -p 6381 -a kvorum-dev set greeting hello
+#   redis-cli -p 6389 -a kvorum-dev set greeting hello
 #   docker compose -f docker-compose.cluster.yml exec n1 kvorum status
 #
-# Other services of this project connect to kvorum:6380.
+# Other services of this project connect to gateway:6379, or to kvorum:7380 for HTTP.
 #
 # A second `up --build` would replace all nodes at once. Upgrade one at a time (docs/operations/upgrading.md):
 #
@@ -77,6 +77,18 @@ services:
       KVORUM_ANNOUNCE: 127.0.0.1:6383
     ports: ['127.0.0.1:6383:6380', '127.0.0.1:7383:7380']
     volumes: ['n3:/data', 'backups:/backups']
+  gateway:
+    image: kvorum:local
+    pull_policy: never
+    restart: unless-stopped
+    stop_grace_period: 20s
+    mem_limit: 768mb
+    # Like the nodes' ports, this one has no TLS.
+    command: [gateway, --host, 0.0.0.0, --insecure, --url, 'n1:6380,n2:6380,n3:6380']
+    # For the image's health check.
+    environment: { HEALTH_PATH: /readyz, KVORUM_HTTP_PORT: '7379' }
+    depends_on: [n1, n2, n3]
+    ports: ['127.0.0.1:6389:6379']
 
 volumes:
   n1:

@@ -4,7 +4,8 @@
 #   redis-cli -c -p 6391 -a kvorum-dev set greeting hello
 #   docker compose -f docker-compose.shards.yml exec n1 kvorum shard status
 #
-# `--profile proxies` adds two proxies for all other clients: kvorum:6380 in a service, 127.0.0.1:6397 on the host.
+# Plain Redis clients use the gateway: gateway:6379 in a service, 127.0.0.1:6399 on the host.
+# `--profile proxies` adds two nodes that are proxies: kvorum:6380 in a service, 127.0.0.1:6397 on the host.
 #
 # Upgrades and secrets are as in docker-compose.cluster.yml. Both can run at the same time.
 name: kvorum-shards
@@ -155,6 +156,18 @@ services:
       default: { aliases: [kvorum] }
     ports: ['127.0.0.1:6398:6380', '127.0.0.1:7398:7380']
     volumes: ['p2:/data', 'backups:/backups']
+  gateway:
+    image: kvorum:local
+    pull_policy: never
+    restart: unless-stopped
+    stop_grace_period: 20s
+    mem_limit: 768mb
+    # Like the nodes' ports, this one has no TLS.
+    command: [gateway, --host, 0.0.0.0, --insecure, --url, 'n1:6380,n2:6380,n3:6380']
+    # For the image's health check.
+    environment: { HEALTH_PATH: /readyz, KVORUM_HTTP_PORT: '7379' }
+    depends_on: { setup: { condition: service_healthy } }
+    ports: ['127.0.0.1:6399:6379']
 
 volumes:
   setup:

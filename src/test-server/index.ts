@@ -80,6 +80,10 @@ function serviceOf(supervisor: SupervisorProcess, { front }: Layout): TestServic
       await afterPendingInput();
     },
     loseNextReply: () => supervisor.caller.call('loseNextReply'),
+    async gateway() {
+      const port = await supervisor.caller.call('gateway');
+      return { url: `redis://${HOST}:${port}`, host: HOST, port };
+    },
     close,
     [Symbol.asyncDispose]: close,
   };

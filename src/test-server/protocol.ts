@@ -40,6 +40,8 @@ export interface Supervisor {
   transfer(to: string | null): Promise<string>;
   isolate(id: string): void;
   heal(): Promise<void>;
+  /** Returns the port of the gateway. */
+  gateway(): Promise<number>;
   /** Never replies, because the supervisor exits. */
   close(): Promise<void>;
 }

@@ -56,6 +56,11 @@ export interface TestService extends Addresses, AsyncDisposable {
    * their own, such as `SCRIPT LOAD` and the renewal of a lease, do not.
    */
   loseNextReply(): Promise<void>;
+  /**
+   * Returns the address of a `kvorum gateway`, which the first call starts. Its Redis clients see the loss of
+   * a node only as a pause.
+   */
+  gateway(): Promise<Omit<Addresses, 'httpUrl'>>;
   /** Kills all nodes, and deletes their data. This also happens when the test's process ends. */
   close(): Promise<void>;
 }

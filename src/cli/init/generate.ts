@@ -1,4 +1,7 @@
-/** Generates the nodes' folders, `env` and `haproxy.cfg` from the sources in the operator's folder. */
+/**
+ * Generates the nodes' folders, `env`, and the files of the gateway and HAProxy from the sources in the
+ * operator's folder.
+ */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
@@ -12,10 +15,20 @@ import { shellWord } from '../shell-word.ts';
 import { certificatesIn, newKey, nodeCertificate, type Pair } from './certificates.ts';
 import { directivesIn } from './directives.ts';
 import type { Folder } from './folder.ts';
-import { ENVIRONMENT_FILE, HAPROXY_FILE, PLAN_FILE, SETTINGS_FILE, USERS_FILE } from './layout.ts';
+import {
+  ENVIRONMENT_FILE,
+  GATEWAY_FILE,
+  GATEWAY_UNIT_FILE,
+  HAPROXY_FILE,
+  PLAN_FILE,
+  SETTINGS_FILE,
+  USERS_FILE,
+} from './layout.ts';
 import type { Machine, Plan } from './plan.ts';
 import { parsePlan } from './plan-file.ts';
 import {
+  gatewayEnvironment,
+  gatewayUnit,
   generatedSettings,
   haproxyConfig,
   installScript,
@@ -63,6 +76,8 @@ export function generateAll(folder: Folder, plan: Plan, purpose: 'init' | 'renew
   const present = folder.find(ENVIRONMENT_FILE) ?? '';
   const keepsPaths = purpose === 'apply' && withoutPaths(present) === withoutPaths(environment);
   for (const [name, text] of [
+    [GATEWAY_FILE, gatewayEnvironment(plan)],
+    [GATEWAY_UNIT_FILE, gatewayUnit()],
     [HAPROXY_FILE, haproxyConfig(plan)],
     [ENVIRONMENT_FILE, keepsPaths ? present : environment],
   ] as const)

@@ -8,6 +8,8 @@ export const PLAN_FILE = 'operator/cluster.json';
 export const SETTINGS_FILE = 'operator/kvorum.conf';
 export const USERS_FILE = 'operator/users.acl';
 export const HAPROXY_FILE = 'operator/haproxy.cfg';
+export const GATEWAY_FILE = 'operator/gateway.env';
+export const GATEWAY_UNIT_FILE = 'operator/kvorum-gateway.service';
 export const ENVIRONMENT_FILE = 'operator/env';
 export const OPTIONAL_SECRETS: readonly string[] = [
   USERS_FILE,
@@ -64,6 +66,8 @@ export function unknownFiles(folder: Folder, plan: Plan): string[] {
     ...Object.values(BASE_FILES),
     CHECKSUMS_FILE,
     HAPROXY_FILE,
+    GATEWAY_FILE,
+    GATEWAY_UNIT_FILE,
     ENVIRONMENT_FILE,
     ...ofNodes.flatMap((prefix) => [...INSTALLED_FILES, 'install.sh'].map((name) => prefix + name)),
   ]);

@@ -34,6 +34,7 @@ export function adviceFor(action: Action, { nodes }: Plan, backupTo: string): st
         isUrl(backupTo)
           ? 'First write AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… into the file operator/kvorum.env.'
           : `Backups go to ${backupTo} on each machine. Unless that is separate storage, they are lost with the machines.`,
+        'Run kvorum gateway beside each application, with operator/gateway.env: see docs/guides/gateway.md.',
         ...(nodes.some(({ host }) => isIP(host) === 0 && host.includes('.'))
           ? [
               'HAProxy looks up full host names only in DNS; for /etc/hosts, see docs/operations/load-balancers.md.',

@@ -80,7 +80,7 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     for (const { id } of NODES) {
       const before = containers();
       compose('up', '--wait', '--force-recreate', id);
-      expect(containers().filter((container) => before.includes(container))).toHaveLength(2);
+      expect(containers().filter((container) => !before.includes(container))).toHaveLength(1);
       const table = compose('exec', '-T', id, 'kvorum', 'status');
       expect(table.match(/^n[123] +(leader|follower) /gm)).toHaveLength(3);
     }
@@ -95,15 +95,18 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     expect(await application.ended).toMatchObject({ code: 0, out: 'writing\nlost: 0\n' });
   });
 
-  test.skipIf(!hasTool('nc'))('the commands of the README read a key after its node is killed', async () => {
-    const { PATH: _, ...env } = process.env;
-    const [commands] = sourcesOf('README.md', 'A cluster of three nodes', 'sh');
-    const docker = `env -C '${ROOT}' docker ${COMPOSE.join(' ')} </dev/null`;
-    const typed = commands.replaceAll('docker compose -f docker-compose.cluster.yml', docker);
-    // The image is built already.
-    const { out } = await new Reader(env).type(typed.replace(' --build', ''));
-    expect(out).toContain('$5\r\nAlice\r\n');
-  });
+  test.skipIf(!hasTool('redis-cli'))(
+    'the client of the README keeps counting while the leader is killed',
+    async () => {
+      const { PATH: _, ...env } = process.env;
+      const [commands] = sourcesOf('README.md', 'A cluster of three nodes', 'sh');
+      const docker = `env -C '${ROOT}' docker ${COMPOSE.join(' ')} </dev/null`;
+      const typed = commands.replaceAll('docker compose -f docker-compose.cluster.yml', docker);
+      // The image is built already.
+      const { out } = await new Reader(env).type(typed.replace(' --build', ''));
+      expect(out.match(/^\d+$/gm)).toEqual(Array.from({ length: 50 }, (_, at) => `${at + 1}`));
+    },
+  );
 
   test('data survives a restart of all containers', async () => {
     compose('restart');

@@ -25,6 +25,7 @@ export class TestCluster implements Supervisor {
   /** The forwarders that lead to the leader. */
   readonly #front: Forwarder[] = [];
   #search: Promise<TestNode> | null = null;
+  #gateway: Promise<number> | null = null;
   #timeOffsetMs = 0;
   /** Time that was advanced, but that no leader has counted against leases yet. */
   #owedLeaseMs = 0;
@@ -123,6 +124,11 @@ export class TestCluster implements Supervisor {
   async heal(): Promise<void> {
     for (const node of this.#nodes) node.isIsolated = false;
     await this.#settle(this.#nodes.filter((node) => node.isAvailable));
+  }
+
+  gateway(): Promise<number> {
+    const ports = this.#nodes.map(({ ports }) => ports.port);
+    return (this.#gateway ??= import('./test-gateway.ts').then(({ startGateway }) => startGateway(ports)));
   }
 
   async close(): Promise<void> {

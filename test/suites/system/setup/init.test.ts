@@ -110,6 +110,7 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
       'n1/node.conf',
       'operator/cluster.json',
       'operator/env',
+      'operator/gateway.env',
       'operator/haproxy.cfg',
     ]);
     expect(filesIn(dir)['n2/kvorum.conf']).toContain('heartbeat 300');
