@@ -4,12 +4,15 @@ import { connect, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls, type SecureContext } from 'node:tls';
 
 export interface TlsLogin {
-  readonly secureContext: SecureContext;
+  /** Missing for a gateway, which is reached without TLS. */
+  readonly secureContext?: SecureContext;
   readonly password?: string;
 }
 
 export function dial(options: TcpNetConnectOpts & { ALPNProtocols?: string[] }, login?: TlsLogin): Socket {
-  const socket = login ? connectTls({ ...options, secureContext: login.secureContext }) : connect(options);
+  const socket = login?.secureContext
+    ? connectTls({ ...options, secureContext: login.secureContext })
+    : connect(options);
   return socket.setNoDelay(true);
 }
 

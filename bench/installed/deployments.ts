@@ -12,6 +12,7 @@ import { call } from '../../test/support/resp-client.ts';
 import type { TlsLogin } from '../dial.ts';
 import { connectEtcd } from '../etcd-load.ts';
 import type { Connection } from '../load.ts';
+import { programAt } from '../options.ts';
 import { adopt, CLI, freshFolder, HOST, until } from '../processes.ts';
 import { connectResp, fillResp } from '../resp-load.ts';
 import {
@@ -26,13 +27,15 @@ import type { Workload } from '../workloads.ts';
 /** Until HAProxy has checked the nodes, it spreads connections over all of them. */
 const FIRST_CHECKS_MS = 1000;
 
-export type Route = 'HAProxy' | 'leader' | 'follower';
+export type Route = 'gateway' | 'HAProxy' | 'leader' | 'follower';
 
 export interface Deployment extends Pick<Running, 'fillKeys' | 'settle' | 'stop'> {
+  /** The leader's comes first. */
   readonly pids: readonly (number | undefined)[];
   readonly haproxyPid: number | undefined;
-  /** Redis has no route through a follower. */
-  readonly ports: Readonly<Record<Route, number | undefined>>;
+  readonly gatewayPid?: number | undefined;
+  /** Redis has no route through a follower, and only this build of kvorum has a gateway. */
+  readonly ports: Readonly<Partial<Record<Route, number | undefined>>>;
   readonly connect: (port: number, workload: Workload, client: number) => Promise<Connection>;
 }
 
@@ -41,6 +44,8 @@ export async function deployKvorum(program: string, readLease?: string): Promise
   const children = cluster.nodes.flatMap((node) => node.process ?? []);
   adopt(children, cluster.root);
   const haproxy = await cluster.startHaproxy();
+  const gateway = program === programAt(CLI) ? await cluster.startGateway() : undefined;
+  if (gateway !== undefined) adopt([gateway.program.child], cluster.root);
   await sleep(FIRST_CHECKS_MS);
   const [leader, follower] = [await cluster.leader(), await cluster.follower()];
   if (readLease !== undefined && (await call(leader, 'CONFIG', 'SET', 'read-lease', readLease)) !== 'OK')
@@ -48,10 +53,12 @@ export async function deployKvorum(program: string, readLease?: string): Promise
   const { ca, password } = cluster.credentials;
   const login = { secureContext: createSecureContext({ ca }), password };
   return {
-    pids: children.map(({ pid }) => pid),
+    pids: [leader, ...cluster.nodes.filter((node) => node !== leader)].map((node) => node.process?.pid),
+    gatewayPid: gateway?.program.child.pid,
     haproxyPid: haproxy.program.child.pid,
-    ports: { HAProxy: haproxy.port, leader: leader.port, follower: follower.port },
-    connect: (port, workload, client) => connectResp(HOST, port, workload, client, [], login),
+    ports: { gateway: gateway?.port, HAProxy: haproxy.port, leader: leader.port, follower: follower.port },
+    connect: (port, workload, client) =>
+      connectResp(HOST, port, workload, client, [], port === gateway?.port ? { password } : login),
     fillKeys: (workload) => fillResp(HOST, leader.port, workload, login),
     async settle() {
       if ((await cluster.leader()) !== leader) throw new Error('the leader has changed; repeat the run');
@@ -62,6 +69,7 @@ export async function deployKvorum(program: string, readLease?: string): Promise
     },
     async stop() {
       await haproxy[Symbol.asyncDispose]();
+      await gateway?.[Symbol.asyncDispose]();
       await cluster.destroy();
     },
   };

@@ -1,7 +1,8 @@
 /**
- * The command `npm run bench -- installed` measures the cluster that `kvorum init` installs, beside Redis and
- * etcd with TLS and the same HAProxy. It needs `haproxy`, and skips etcd unless that is on the PATH too. The
- * method is in docs/internals/benchmarking.md. The table goes to stdout, and progress to stderr.
+ * The command `npm run bench -- installed` measures the cluster that `kvorum init` installs, through the
+ * gateway and HAProxy, beside Redis and etcd with TLS and the same HAProxy. It needs `haproxy`, and skips
+ * etcd unless that is on the PATH too. The method is in docs/internals/benchmarking.md. The table goes to
+ * stdout, and progress to stderr.
  *
  * ```
  * --redis8 PATH     a redis-server with TLS and WAITAOF
@@ -38,7 +39,7 @@ interface System {
   readonly needsWarmUp?: true;
 }
 
-const FIGURES = ['per second', 'p50 ms', 'p99 ms', 'nodes µs', 'HAProxy µs', 'generator µs'];
+const FIGURES = ['per second', 'p50 ms', 'p99 ms', 'nodes µs', 'leader µs', 'entrance µs', 'generator µs'];
 /** Few enough that the warm-up has many log entries, whose code V8 would otherwise optimize last. */
 const WARM_UP_CLIENTS = 3;
 
@@ -61,7 +62,10 @@ const systems = chosenSystems();
 const rows = matching<Row>(
   options.match,
   [
-    ...[{}, { clients: 1 }, { pipeline: 16 }].flatMap((shape) => rowsOf('HAProxy', shape)),
+    ...[{}, { clients: 1 }, { pipeline: 16 }].flatMap((shape) => [
+      ...rowsOf('HAProxy', shape),
+      ...rowsOf('gateway', shape),
+    ]),
     ...[500, 2000].flatMap((perSecond) => rowsOf('HAProxy').map((row) => ({ ...row, perSecond }))),
     ...rowsOf('leader'),
     { route: 'leader', workload: workloadOf('GET', { keys, clients: 1 }) },
@@ -76,7 +80,7 @@ await measureWarm(rows.filter(({ isCold }) => !isCold));
 // Last, so that the load generator itself is warm.
 for (const row of rows.filter(({ isCold }) => isCold)) await measureCold(row);
 console.log(
-  `Node ${process.versions.node}, HAProxy ${haproxyVersion}; medians of ${rounds} round(s). The last three columns are CPU time per request.\n`,
+  `Node ${process.versions.node}, HAProxy ${haproxyVersion}; medians of ${rounds} round(s). The last four columns are CPU time per request; the entrance is the gateway or HAProxy.\n`,
 );
 console.log(table(['load', 'system', ...FIGURES], rows.flatMap(linesOf)));
 
@@ -134,7 +138,7 @@ async function measureWarm(warmRows: readonly Row[]): Promise<void> {
 }
 
 async function warmUp(deployment: Deployment): Promise<void> {
-  for (const route of ['leader', 'follower'] as const)
+  for (const route of (['leader', 'follower', 'gateway'] as const).filter((each) => deployment.ports[each]))
     for (const row of rowsOf(route, { clients: WARM_UP_CLIENTS })) {
       const { grant, nextKey } = eachKey(0, warmUpRequests);
       await measure(deployment, row, { grant, nextKey: () => nextKey() % keys });
@@ -154,7 +158,7 @@ async function measureCold(row: Row): Promise<void> {
 
 /** Returns the {@link FIGURES} of `plan`. `leadIn` runs before it on the same connections. */
 async function measure(deployment: Deployment, row: Row, plan: Plan, leadIn?: Plan): Promise<number[]> {
-  const { connect, ports, pids, haproxyPid, settle } = deployment;
+  const { connect, ports, pids, haproxyPid, gatewayPid, settle } = deployment;
   const { route, workload, perSecond } = row;
   const figures = await withClients(
     workload,
@@ -162,7 +166,10 @@ async function measure(deployment: Deployment, row: Row, plan: Plan, leadIn?: Pl
     async (run, connections) => {
       const load = perSecond === undefined ? run : (each: Plan) => runAtRate(connections, perSecond, each);
       if (leadIn !== undefined) await load(leadIn);
-      const groups = [pids, [haproxyPid], [process.pid]].map((group) => group.map(watchUsage));
+      const entrance = route === 'gateway' ? gatewayPid : haproxyPid;
+      const groups = [pids, pids.slice(0, 1), [entrance], [process.pid]].map((group) =>
+        group.map(watchUsage),
+      );
       const { operations, opsPerSecond, p50Ms, p99Ms } = await load(plan);
       const cpuUs = groups.map((group) => group.reduce((sum, usage) => sum + usage(operations).cpuUs, 0));
       return [opsPerSecond, p50Ms, p99Ms, ...cpuUs];

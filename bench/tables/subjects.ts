@@ -15,7 +15,7 @@ import type { History } from '../../src/server/watch/history.ts';
 import { WaitingWatchers } from '../../src/server/watch/waiting-watchers.ts';
 import { FORMAT_MAX } from '../../src/store/entry-format.ts';
 import { EVAL_SCRIPTS_MAX, SCRIPTS_BYTES_MAX } from '../../src/store/replicated/eval-scripts.ts';
-import { ExactlyOnceTable, type Once, SESSIONS_MAX } from '../../src/store/replicated/exactly-once.ts';
+import { ExactlyOnceTable, type NamedWrite, SESSIONS_MAX } from '../../src/store/replicated/exactly-once.ts';
 import { Changes } from '../../src/store/shard/changes.ts';
 import { Harness } from '../../src/store/testing/harness.ts';
 
@@ -142,7 +142,7 @@ function watchedPrefixes(): Table {
   return { add: (key) => void watchers.wait(keyAt(key)), remove: (key) => history.onChange?.(key) };
 }
 
-function idempotentWrites(idOf: (table: ExactlyOnceTable, key: number) => Once): Table {
+function idempotentWrites(idOf: (table: ExactlyOnceTable, key: number) => NamedWrite): Table {
   const harness = new Harness();
   const table = new ExactlyOnceTable();
   return leastRecentlyUsed((key) => {
@@ -152,7 +152,7 @@ function idempotentWrites(idOf: (table: ExactlyOnceTable, key: number) => Once):
   });
 }
 
-function nextOfSession(table: ExactlyOnceTable, session: number): Once {
+function nextOfSession(table: ExactlyOnceTable, session: number): NamedWrite {
   const sequence = table.facts(session, null)?.next;
   if (sequence === undefined) table.open(session, null);
   return { kind: 'session', session, sequence: sequence ?? 1 };

@@ -13,6 +13,7 @@ import { run } from '../processes.ts';
 import { until } from '../wait.ts';
 import { Cluster, isReady, type NodeProcess, urlOf } from './cluster.ts';
 import type { Credentials } from './credentials.ts';
+import { GatewayProcess } from './gateway.ts';
 import { type Haproxy, startHaproxy } from './haproxy.ts';
 
 /** Makes the followers redirect clients, as cluster clients expect. */
@@ -59,6 +60,11 @@ export class InstalledCluster extends Cluster {
   startHaproxy(): Promise<Haproxy> {
     const root = this.file('operator', '');
     return startHaproxy({ nodes: this.nodes, root }, this.#read('operator', 'haproxy.cfg'));
+  }
+
+  /** Starts a gateway with the generated CA. */
+  startGateway(): Promise<GatewayProcess> {
+    return GatewayProcess.start(this.nodes, ['--tls-ca', this.file('operator', 'ca.crt')]);
   }
 
   /** Also waits until every node is ready, as the load balancer does. */
