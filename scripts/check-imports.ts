@@ -87,6 +87,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'server/links/protocol.ts',
       'server/metrics/exposition.ts',
       'server/sockets/output.ts',
+      'server/sockets/sent-bytes.ts',
       'transport/handshake.ts',
       'transport/raw-socket.ts',
     ],

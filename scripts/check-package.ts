@@ -34,7 +34,7 @@ const INSTALLED_MB_MAX = 50;
 
 /** Files that a package may hold. */
 const EXPECTED =
-  /^(?:package\.json|README\.md|CHANGELOG\.md|ARCHITECTURE\.md|CONTRIBUTING\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|conf|cfg|env|sh)|deploy\/celery\/follow_master\.py|deploy\/helm\/kvorum\/.*\.(?:yaml|json|tpl|txt)|docs\/(?:README|(?:[a-z]+\/)?[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/[a-z-]+\/.*\.(?:c?js|js\.map|d\.c?ts)|dist\/packages\/swagger-ui\/static\/.*)$/;
+  /^(?:package\.json|README\.md|CHANGELOG\.md|ARCHITECTURE\.md|CONTRIBUTING\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z-]+\.(?:ya?ml|json|service|conf|cfg|env|sh)|deploy\/celery\/follow_master\.py|deploy\/helm\/kvorum\/.*\.(?:yaml|json|tpl|txt)|docs\/(?:README|(?:[a-z]+\/)?[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/[a-z-]+\/.*\.(?:c?js|js\.map|d\.c?ts)|dist\/packages\/swagger-ui\/static\/.*)$/;
 
 const REQUIRED = [
   'docs/operations/console.png',

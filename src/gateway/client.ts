@@ -9,12 +9,14 @@ import {
   FRAME,
   type Frame,
   type NodeReport,
+  NOT_RESUMED,
   type Opening,
   OUTPUT_REPORT_BYTES,
   type StateChanges,
   STOPS,
 } from '../server/links/protocol.ts';
 import { Output } from '../server/sockets/output.ts';
+import { sentBytes } from '../server/sockets/sent-bytes.ts';
 import { readFrom } from '../transport/raw-socket.ts';
 import type { Memory, MemoryHolder } from './memory.ts';
 import type { NodeLink } from './node-link.ts';
@@ -53,6 +55,7 @@ export class Client implements MemoryHolder {
   /** 0 while the client waits for a node. */
   attempt = 0;
   countedBytes = 0;
+  /** When the client last began a request or an attempt, or got further with one. */
   progressAt: number = performance.now();
   /** Since when no attempt has got anywhere. */
   interruptedAt: number = performance.now();
@@ -60,9 +63,13 @@ export class Client implements MemoryHolder {
   readonly #output: Output;
   #link: NodeLink | null = null;
   #attachedAt = 0;
+  /** Whether this attempt has finished a request. */
+  #hasReplied = false;
+  #lastSentBytes = 0;
   /** `ending`: no more input follows, and the node has yet to be told. */
   #phase: 'open' | 'ending' | 'ended' | 'closed' = 'open';
   #isPaused = false;
+  #isStopping = false;
 
   /** The input from `#kept` to `#received`, as byte strings. */
   readonly #input: string[] = [];
@@ -130,7 +137,8 @@ export class Client implements MemoryHolder {
     if (this.#everSent === this.#replied) this.#since = time;
     this.#link = link;
     this.attempt = attempt;
-    this.#attachedAt = performance.now();
+    this.#attachedAt = this.progressAt = performance.now();
+    this.#hasReplied = false;
     this.#unsent = state === '' ? [...this.#input] : [state, ...this.#input];
     this.#sent = this.#kept - state.length;
     this.#credit = this.#sent + FIRST_CREDIT_BYTES;
@@ -152,12 +160,12 @@ export class Client implements MemoryHolder {
     this.#send();
   }
 
-  /** Call when the node has lost the client. */
-  detach(): void {
+  /** Call when the node has lost the client. `isHandedBack`: it may do so again and again. */
+  detach(isHandedBack = false): void {
     const { attempt } = this;
     if (attempt === 0) return;
     const now = performance.now();
-    if (this.progressAt > this.#attachedAt || now - this.#attachedAt > STABLE_MS) this.interruptedAt = now;
+    if (!isHandedBack || this.#hasReplied || now - this.#attachedAt > STABLE_MS) this.interruptedAt = now;
     this.#link = null;
     this.#held = [];
     this.#stateChanges = [];
@@ -187,11 +195,11 @@ export class Client implements MemoryHolder {
         this.#stateChanges.push(Buffer.from(frame.payload));
         break;
       case FRAME.retry:
-        return this.detach();
+        return this.detach(true);
       case FRAME.close:
         this.#link = null;
         this.#release();
-        return this.close(null);
+        return this.close(frame.flags === NOT_RESUMED ? 'not_resumable' : null);
     }
     this.#update();
   }
@@ -210,9 +218,8 @@ export class Client implements MemoryHolder {
   }
 
   #onFirstInput(): void {
-    this.#waitingSince = performance.now();
-    if (this.#link === null && (this.#flags & CHECKPOINT.listens) === 0)
-      this.interruptedAt = this.#waitingSince;
+    this.#waitingSince = this.progressAt = performance.now();
+    if ((this.#flags & CHECKPOINT.listens) === 0) this.interruptedAt = this.#waitingSince;
     const time = this.#link?.report?.time ?? 0;
     if (time - this.#since > SINCE_AGE_MS_MAX)
       this.#link?.frames.add(FRAME.since, this.attempt, (this.#since = time));
@@ -248,6 +255,7 @@ export class Client implements MemoryHolder {
 
   /** Lets the node finish the requests that it has begun, and then close the client. */
   stop(): void {
+    this.#isStopping = true;
     if (this.#link === null) return this.close(null);
     this.#phase = 'ended';
     this.#link.frames.add(FRAME.end, this.attempt, 0, 0, STOPS);
@@ -307,7 +315,10 @@ export class Client implements MemoryHolder {
 
   #onCheckpoint(link: NodeLink, frame: Frame): void {
     const { first: replied, second: kept, flags } = frame;
-    if (replied > this.#replied) this.progressAt = this.#waitingSince = performance.now();
+    if (replied > this.#replied) {
+      this.progressAt = this.#waitingSince = performance.now();
+      this.#hasReplied = true;
+    }
     this.#replied = replied;
     this.#flags = flags;
     this.#messages = (flags & CHECKPOINT.listens) === 0 ? '' : link.messages;
@@ -347,8 +358,17 @@ export class Client implements MemoryHolder {
     this.#end(reason);
     if (tells) this.#output.write(Buffer.from(`-${error}\r\n`));
     // Input is still read, because unread input would reset the connection, which can lose the last reply.
-    this.socket.setTimeout(LINGER_MS, () => this.socket.destroy()).end();
+    const destroy = (): void => void this.socket.destroy();
+    const lingerMs = this.#isStopping && this.#received === this.#replied ? 0 : LINGER_MS;
+    this.socket.setTimeout(LINGER_MS, destroy).end(() => setTimeout(destroy, lingerMs).unref());
     this.#update();
+  }
+
+  /** A socket reports nothing while its client reads a long reply. */
+  checkProgress(): void {
+    const bytes = sentBytes(this.socket);
+    if (bytes !== this.#lastSentBytes) this.progressAt = performance.now();
+    this.#lastSentBytes = bytes;
   }
 
   evict(error: string): void {

@@ -29,7 +29,8 @@ const KEEPALIVE_MS = 60_000;
 const WARNINGS: Readonly<Record<CloseReason, string>> = {
   no_leader:
     'closed clients that have waited too long for a leader; kvorum status shows the state of the cluster',
-  not_resumable: 'closed clients that no other node can continue, such as those of MONITOR',
+  not_resumable:
+    'closed clients that another node could not continue; its log has the reason, unless they use MONITOR or a session',
   memory:
     'closed the clients with the largest buffers, because those of all clients are full; see --max-buffers',
   new_cluster: 'closed the clients of the previous cluster',
@@ -128,6 +129,7 @@ export class Gateway implements ClientOwner, ClusterListener {
   }
 
   onReady(link: NodeLink): void {
+    this.#closeOverdue();
     for (const client of this.#detached) this.#attach(client, link);
   }
 
@@ -172,8 +174,8 @@ export class Gateway implements ClientOwner, ClusterListener {
     return slot;
   }
 
-  #check(): void {
-    const { waitMs, logger } = this.#options;
+  #closeOverdue(): void {
+    const { waitMs } = this.#options;
     const overdueSince = performance.now() - waitMs;
     for (const client of this.#detached)
       if (client.isWaiting && client.interruptedAt < overdueSince)
@@ -181,8 +183,12 @@ export class Gateway implements ClientOwner, ClusterListener {
           'no_leader',
           `UNKNOWN outcome: the gateway has found no leader for ${waitMs / 1000} s (--wait), and closes this connection`,
         );
+  }
+
+  #check(): void {
+    this.#closeOverdue();
     if (this.cluster.current !== null) this.memory.evictStalled();
-    for (const [reason, clients] of this.#closed) logger.warn({ clients }, WARNINGS[reason]);
+    for (const [reason, clients] of this.#closed) this.#options.logger.warn({ clients }, WARNINGS[reason]);
     this.#closed.clear();
   }
 }

@@ -13,6 +13,7 @@ export interface MemoryHolder {
   readonly bytes: number;
   countedBytes: number;
   readonly progressAt: number;
+  checkProgress(): void;
   updateReading(): void;
   evict(error: string): void;
 }
@@ -48,7 +49,10 @@ export class Memory {
   /** Call regularly while the gateway has a node. Without one, no client can make progress. */
   evictStalled(): void {
     if (!this.isShort) return;
-    for (const holder of this.#holders) this.count(holder);
+    for (const holder of this.#holders) {
+      holder.checkProgress();
+      this.count(holder);
+    }
     if (this.isShort) this.#evict(RECOVERED_SHARE * this.bytesMax, performance.now() - STALL_MS_MAX);
   }
 

@@ -18,8 +18,12 @@ import { readFrom } from '../transport/raw-socket.ts';
 
 const REDIAL_MS_MIN = 50;
 const REDIAL_MS_MAX = 1000;
-/** A node that is silent for this long is not used, and later its connection is replaced. */
-const LIVE_SILENT_MS_MAX = 3000;
+/**
+ * A node that is silent for this long is not used, and later its connection is replaced. That exceeds the
+ * longest request at the default step limit. A frozen leader is left sooner, because its successor has a
+ * higher term.
+ */
+const LIVE_SILENT_MS_MAX = 7000;
 const SILENT_MS_MAX = 10_000;
 const ERROR_CHARS_MAX = 300;
 /** The errors of a node that is starting, or full. */

@@ -26,6 +26,7 @@ const RELOAD_MS = 2000;
 const BUFFER_BYTES_MIN: number = 8 * 2 ** 20;
 /** Requests are kept on the heap, which must have room for them. */
 const BUFFER_BYTES_MAX: number = 2 * 2 ** 30;
+const HANDSHAKE_MS_MAX = 10_000;
 const BACKLOG = 4096;
 
 export interface GatewayFlags extends Pick<Config, 'logLevel' | 'logFormat'> {
@@ -69,7 +70,11 @@ export async function runGateway(flags: GatewayFlags): Promise<void> {
     await Promise.race([gateway.cluster.checked, stopRequested]);
     server = await clientServer(flags, gateway, logger);
     if (socket !== undefined) await removeDeadSocket(socket);
-    const address = await listen(server, socket === undefined ? { host, port } : { path: socket }, '--port');
+    const address = await listen(
+      server,
+      socket === undefined ? { host, port } : { path: socket, writableAll: true },
+      '--port',
+    );
     const http =
       httpPort === null
         ? ''
@@ -123,7 +128,11 @@ async function clientServer(flags: GatewayFlags, gateway: Gateway, logger: Logge
   const { listenCert: tlsCert = null, listenKey: tlsKey = null } = flags;
   if ((tlsCert ?? tlsKey) === null)
     return createServer({ allowHalfOpen: true }, (socket) => gateway.accept(socket));
-  const server = createTlsServer({ allowHalfOpen: true }, (socket) => gateway.accept(socket));
+  const server = createTlsServer({ allowHalfOpen: true, handshakeTimeout: HANDSHAKE_MS_MAX }, (socket) =>
+    gateway.accept(socket),
+  );
+  // Node leaves a half-open socket open, as after a health check.
+  server.on('tlsClientError', (_error, socket) => socket.destroy());
   const load = (options: SecureContextOptions): void => server.setSecureContext(options);
   await watchTlsFiles({ tlsCa: null, tlsCert, tlsKey }, '--listen', load, logger);
   return server;

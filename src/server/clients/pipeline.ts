@@ -44,6 +44,11 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   hasWritten = false;
   /** The memory of the replies that have arrived before their turn. */
   earlyBytes = 0;
+  /**
+   * The newest log index at the time of the reply to this connection's last write; null if another node may
+   * have proposed it.
+   */
+  lastWriteIndex: number | null = 0;
   readonly #connection: PipelinedConnection;
   readonly #replies = new ReplyOrder();
   #group: RequestGroup = new Group<Request>(this);
@@ -54,7 +59,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   #bytes = 0;
   /** Which replies are not sent. `this`: the reply to the current request, which is the only pending one. */
   #muted: 'none' | 'all' | 'next' | 'this' = 'none';
-  #lastWriteIndex: number | null = 0;
   /** A slow read has waited a long time for memory for its reply. */
   #hasWaited = false;
   /** Requests that are parsed and not yet submitted. */
@@ -98,14 +102,6 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   /** The route of the pending requests, or of the last ones. */
   get route(): Route {
     return this.#route;
-  }
-
-  /**
-   * The newest log index at the time of the reply to this connection's last write; null if another node may
-   * have proposed it.
-   */
-  get lastWriteIndex(): number | null {
-    return this.#lastWriteIndex;
   }
 
   /** The writer for the next reply, which follows the pushes so far. */
@@ -295,9 +291,9 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
       this.#groupLengthMax = Math.max(GROUP_LENGTH_MIN, GROUP_GROWTH * this.#completed);
     this.#completed = 0;
     keyWait.onReplied();
-    if (this.#route === 'log') this.#lastWriteIndex = port.engine.lastProposedIndex;
+    if (this.#route === 'log') this.lastWriteIndex = port.engine.lastProposedIndex;
     else if (isRemote(this.#route)) {
-      this.#lastWriteIndex = null;
+      this.lastWriteIndex = null;
       // The route may not have seen yet that its group has ended.
       this.#group = new Group<Request>(this);
     }
@@ -348,8 +344,10 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
   replyIfNotRun(request: Request): KnownReply {
     if (request.kind === 'text') return request.write;
     const { port, proxy, link } = this.#connection;
-    // The gateway waits for a leader. If this node is one, it has already waited for that of another shard.
-    if (link !== null && !port.engine.leading) return () => this.#connection.disconnect();
+    // The gateway waits for a leader of this shard. This node has already waited for that of another.
+    const hasLeader =
+      port.engine.leading || (this.#route === 'shard' && port.engine.leaderAddress() !== null);
+    if (link !== null && !hasLeader) return () => this.#connection.disconnect();
     const slot = redirectSlotOf(request);
     const isRedirected = slot !== undefined && !proxy && !isRemote(this.#route);
     const error = isRedirected ? port.redirection(slot, this.#connection) : port.clusterDown(slot);

@@ -23,9 +23,18 @@ import { atCallbackEnd } from '../../transport/callback-end.ts';
 import type { ClientPort } from '../clients/client-port.ts';
 import { Output } from '../sockets/output.ts';
 import { remoteAddressOf } from '../sockets/remote-address.ts';
+import { sentBytes } from '../sockets/sent-bytes.ts';
 import { isCount } from './client-state.ts';
 import { type LinkContext, LinkedClient } from './linked-client.ts';
-import { FRAME, type Frame, FrameReader, FrameWriter, type NodeReport, type Opening } from './protocol.ts';
+import {
+  FRAME,
+  type Frame,
+  FrameReader,
+  FrameWriter,
+  type NodeReport,
+  NOT_RESUMED,
+  type Opening,
+} from './protocol.ts';
 import type { RecentMessages } from './recent-messages.ts';
 
 /** Beyond this, the link is not read until the gateway has read. */
@@ -52,6 +61,7 @@ export class Link implements LinkContext {
   #term: number;
   #owesStatus = true;
   #silentTicks = 0;
+  #sentBytes = 0;
   #reportedMessages = '';
   #refreshedMessages = '';
 
@@ -95,6 +105,10 @@ export class Link implements LinkContext {
 
   /** Call every second. Counting calls, unlike time, blames no pause of this node on the gateway. */
   tick(): void {
+    // A link that is not read for a long reply is silent, although its gateway reads.
+    const sent = sentBytes(this.#socket);
+    if (this.#output.unsent > UNSENT_BYTES_MAX && sent !== this.#sentBytes) this.#silentTicks = 0;
+    this.#sentBytes = sent;
     if (++this.#silentTicks > SILENT_TICKS_MAX) return this.close();
     this.#checkTerm();
     // A subscriber without messages must keep up too, because other nodes forget old ones.
@@ -154,6 +168,8 @@ export class Link implements LinkContext {
     const address = `${host}:${opening.port}`;
     const error = this.port.admit(address);
     if (error !== null) {
+      // The error would be taken for the reply to a request that may have run.
+      if (opening.resent > opening.replied) return this.frames.add(FRAME.close, attempt, 0, 0, NOT_RESUMED);
       this.frames.addBytes(FRAME.output, attempt, Buffer.from(`-${error}\r\n`));
       return this.frames.add(FRAME.close, attempt);
     }

@@ -24,7 +24,7 @@ import type { Connection } from '../clients/connection.ts';
 import type { Command } from '../commands/context.ts';
 import { resolve } from '../commands/table.ts';
 import { callsOf, type CommandRequest, isWrite, type Request } from '../engine/request.ts';
-import { errorCodeOf, ERRORS, errorText } from '../errors.ts';
+import { errorCodeOf, ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
 import { ClientState, isCount } from './client-state.ts';
 import { InputMarks } from './input-marks.ts';
@@ -238,7 +238,7 @@ export class LinkedClient implements ClientLink {
       request.once = this.#idOf(this.#end, this.#receiversOf(request));
     } else if (request.kind !== 'command' || !this.#mayKeep(request)) this.#unkeptEnd = this.#end;
     // An earlier attempt may have kept its reply, and then run a later write.
-    else if (this.#isResent(this.#end)) request.once = this.#idOf(this.#end);
+    else if (this.#end < this.#opening.resent) request.once = this.#idOf(this.#end);
     else {
       this.#reads.push(request);
       this.#readEnds.push(this.#end);
@@ -307,6 +307,8 @@ export class LinkedClient implements ClientLink {
       this.#close(text);
       return text;
     }
+    // Commands for all shards report this as an error, instead of an outcome.
+    if (text === outcomeUnknown()) this.connection.disconnect();
     const code = errorCodeOf(text);
     if (!REJECTION_CODES.has(code) || this.#repliedPosition() >= this.#opening.resent) return text;
     // Other errors would have failed the transaction in every attempt.
@@ -363,6 +365,7 @@ export class LinkedClient implements ClientLink {
       connection.transaction.begin();
       connection.transaction.fail();
     }
+    if (this.#opening.resent > 0) this.#assumeEarlierWrites();
     this.#mustInvalidate = connection.tracker !== null;
     this.#invalidate();
     const missed = connection.listens ? this.#link.messages.deliverAfter(messages, connection) : 'delivered';
@@ -370,6 +373,14 @@ export class LinkedClient implements ClientLink {
     else if (missed === 'lost')
       this.#close('it is a subscriber, and this node may lack some of its messages');
     return !socket.isClosed;
+  }
+
+  /** WAIT must cover the writes of earlier attempts, in any shard. */
+  #assumeEarlierWrites(): void {
+    const { pipeline, identity, port } = this.connection;
+    pipeline.lastWriteIndex = null;
+    for (const { name } of port.engine.store.shard.state?.shards ?? [])
+      port.shards?.replicaCounts.onWrite(identity, name);
   }
 
   /** This node knows neither what the client has cached, nor the keys in the kept replies of its writes. */
@@ -385,6 +396,7 @@ export class LinkedClient implements ClientLink {
       this.connection,
       `closed a gateway's client whose state can't be restored: ${reason}`,
     );
+    this.socket.reject();
     this.connection.destroy();
   }
 

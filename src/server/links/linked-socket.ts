@@ -1,7 +1,7 @@
 /** Stands in for the socket of a gateway's client: its bytes travel in the frames of a link. */
 import { EventEmitter } from 'node:events';
 import type { ClientOutput, ClientSocket } from '../clients/client-socket.ts';
-import { FRAME, type FrameWriter, OUTPUT_REPORT_BYTES } from './protocol.ts';
+import { FRAME, type FrameWriter, NOT_RESUMED, OUTPUT_REPORT_BYTES } from './protocol.ts';
 
 export class LinkedSocket extends EventEmitter implements ClientSocket, ClientOutput {
   readonly writableHighWaterMark: number = 2 * OUTPUT_REPORT_BYTES;
@@ -82,10 +82,15 @@ export class LinkedSocket extends EventEmitter implements ClientSocket, ClientOu
     this.#close(FRAME.retry);
   }
 
-  #close(type: number): void {
+  /** Closes a client that can't be continued on this node. */
+  reject(): void {
+    this.#close(FRAME.close, NOT_RESUMED);
+  }
+
+  #close(type: number, flags = 0): void {
     if (this.isClosed) return;
     this.isClosed = true;
-    this.#frames.add(type, this.#attempt);
+    this.#frames.add(type, this.#attempt, 0, 0, flags);
     this.#endWrites();
     process.nextTick(() => this.emit('close'));
   }

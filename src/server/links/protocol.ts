@@ -62,6 +62,9 @@ export const CHECKPOINT = {
 /** The flag of an `end` that the gateway's own stop has caused. The node starts no further request. */
 export const STOPS = 1;
 
+/** The flag of a `close` for a client that the node could not continue. */
+export const NOT_RESUMED = 1;
+
 /** The input that may be sent before the first credit. */
 export const FIRST_CREDIT_BYTES: number = 128 * 1024;
 /** The gateway reports the output that it has taken at least after this many bytes. */

@@ -32,6 +32,11 @@ export class LruTable<Key extends PrimitiveKey, Value> {
     return this.#bytes;
   }
 
+  /** The key that is evicted next. */
+  get oldestKey(): Key | undefined {
+    return this.#entries.oldestKey;
+  }
+
   /** Returns the value without counting as a use. */
   peek(key: Key): Value | undefined {
     return this.#entries.get(key)?.value;

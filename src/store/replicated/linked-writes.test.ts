@@ -55,6 +55,17 @@ describe('the writes of a gateway', () => {
     run(table, write(20), 'next');
   });
 
+  test('lose their replies after ten minutes without use', () => {
+    const table = new LinkedWrites();
+    run(table, write(10), 'idle', 10);
+    run(table, write(10, { sender: 'b' }), 'recent', 20);
+    run(table, write(10, { sender: 'c' }), 'new', 600_015);
+    expect(['a', 'b'].map((sender) => table.check(write(10, { sender }), 600_015))).toEqual([
+      false,
+      'recent',
+    ]);
+  });
+
   test('do not run again when their sender was evicted, whereas newer ones run', () => {
     const table = new LinkedWrites(2);
     run(table, write(10), 'one', 50);

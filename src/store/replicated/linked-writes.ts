@@ -6,9 +6,9 @@
  * write up to the last position has either run, or must not run any more. Each time that the gateway resumes
  * a client, it starts a new *attempt*. The first write of an attempt fences all earlier attempts.
  *
- * A reply is kept until a later write of its sender says that the gateway has it, or until newer replies
- * need the room. A gateway reuses the senders of its closed clients, so senders are evicted only after many
- * restarts. That raises a horizon, as for idempotency keys.
+ * A reply is kept until a later write of its sender says that the gateway has it, or until newer replies need
+ * the room, or it is too old for any failover. A gateway reuses the senders of its closed clients, so senders
+ * are evicted only after many restarts. That raises a horizon, as for idempotency keys.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { LruTable } from '../base/lru-table.ts';
@@ -19,6 +19,7 @@ export const SENDERS_MAX = 65_536;
 export const LINKED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Limits the replies that pass through another shard's log: in a migration, or in a two-phase commit. */
 export const LINKED_SHARED_BYTES_MAX: number = 1024 * 1024;
+const REPLY_AGE_MS_MAX = 600_000;
 const REPLY_OVERHEAD_BYTES = 48;
 const RECORD_BUFFER_BYTES = 1024;
 const RECORD_TYPE = { sender: 29, replies: 30, horizon: 31 } as const;
@@ -91,6 +92,7 @@ export class LinkedWrites implements StateKind {
   check(write: LinkedWrite, now: number): boolean | string {
     const sender = this.#senders.use(write.sender) ?? this.#add(write.sender);
     sender.time = Math.max(sender.time, now, write.since);
+    this.#dropRepliesBefore(now - REPLY_AGE_MS_MAX);
     if (write.attempt < sender.attempt) return false;
     sender.attempt = write.attempt;
     if (write.position > sender.last) return write.since > sender.horizon;
@@ -114,6 +116,11 @@ export class LinkedWrites implements StateKind {
       bytes += bytesOf(reply);
     }
     this.#grow(name, bytes);
+  }
+
+  #dropRepliesBefore(time: number): void {
+    for (let name; (name = this.#replies.oldestKey) !== undefined; this.#replies.evict())
+      if ((this.#senders.peek(name)?.time ?? 0) >= time) return;
   }
 
   #add(name: string): Sender {

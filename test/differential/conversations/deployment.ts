@@ -2,6 +2,7 @@
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import { Links } from '../../support/faults/links.ts';
 import { Cluster } from '../../support/nodes/cluster.ts';
+import { GatewayProcess } from '../../support/nodes/gateway.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { Source } from '../group.ts';
 import { Server } from './connections.ts';
@@ -26,6 +27,7 @@ export interface Placed extends Layout {
 
 export class Deployment implements AsyncDisposable {
   readonly #links = new Links();
+  readonly #gateways = new AsyncDisposableStack();
   readonly #sharded: Sharded;
   /** The nodes of each shard, in the order of {@link ROLE_NAMES}. */
   readonly #servers: Server[][] = [];
@@ -38,8 +40,11 @@ export class Deployment implements AsyncDisposable {
     return this.#servers.flat();
   }
 
-  /** `main`: the entry script of the nodes. One follower of each shard gets its entries `lagMs` late. */
-  async start(main: string, lagMs: number): Promise<void> {
+  /**
+   * `main`: the entry script of the nodes. One follower of each shard gets its entries `lagMs` late.
+   * `hasGateways`: whether the connections to a leader go through a gateway.
+   */
+  async start(main: string, lagMs: number, hasGateways = false): Promise<void> {
     const { shards } = this.#sharded;
     await Promise.all(
       [...shards.values()].map(async (cluster, at) => {
@@ -63,8 +68,11 @@ export class Deployment implements AsyncDisposable {
       await cluster.converged();
       this.#links.delayEntries(nodes[1]!.id, lagMs);
       const suffix = shards.size > 1 ? ` of ${shard}` : '';
+      const entrance = hasGateways ? this.#gateways.use(await GatewayProcess.start([nodes[0]!])) : nodes[0]!;
       this.#servers.push(
-        await Promise.all(nodes.map(({ port }, at) => Server.at(ROLE_NAMES[at] + suffix, { port }))),
+        await Promise.all(
+          [entrance, ...nodes.slice(1)].map(({ port }, at) => Server.at(ROLE_NAMES[at] + suffix, { port })),
+        ),
       );
     }
   }
@@ -110,6 +118,7 @@ export class Deployment implements AsyncDisposable {
     try {
       for (const cluster of this.#sharded.shards.values()) cluster.checkNoExit();
     } finally {
+      await this.#gateways.disposeAsync();
       await this.#sharded.stop();
       await this.#links.close();
     }

@@ -41,6 +41,7 @@ const { values } = parseArgs({
     seeds: { type: 'string', default: '200' },
     seed: { type: 'string', default: '1' },
     placement: { type: 'string', default: PLACEMENTS.join() },
+    gateway: { type: 'boolean' },
     server: { type: 'string', default: 'redis-server' },
     dist: { type: 'string' },
     timeout: { type: 'string', default: '20' },
@@ -198,7 +199,11 @@ async function compare(deployment: Deployment, placement: Placement): Promise<vo
 
 for (const [shards, group] of Map.groupBy(placements, (placement) => (placement === 'shards' ? 2 : 1))) {
   await using deployment = new Deployment(shards);
-  await deployment.start(values.dist === undefined ? MAIN : resolve(values.dist, 'cli/main.js'), lagMs);
+  await deployment.start(
+    values.dist === undefined ? MAIN : resolve(values.dist, 'cli/main.js'),
+    lagMs,
+    values.gateway,
+  );
   for (const placement of group) await compare(deployment, placement);
 }
 redis.close();

@@ -59,7 +59,7 @@ export const LINK_GUARDS: readonly TestedMutation[] = [
     name: 'link-resent-read',
     fault: 'a read that is sent again ignores its kept reply',
     file: CLIENT,
-    find: 'else if (this.#isResent(this.#end))',
+    find: 'else if (this.#end < this.#opening.resent)',
     replace: 'else if (false)',
     ...SIMULATOR,
   },

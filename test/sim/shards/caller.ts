@@ -125,7 +125,14 @@ export async function call(
 function stubConnection({ time }: World, node: SimNode): Connection {
   const { shards, router } = node;
   const port = { shards, router, engine: node, proxy: false, monotonic: () => time.now, touch() {} };
-  return { port, secure: false, heldUntil: 0, inputBytes: 0, backPressure: {} } as unknown as Connection;
+  return {
+    port,
+    proxy: false,
+    secure: false,
+    heldUntil: 0,
+    inputBytes: 0,
+    backPressure: {},
+  } as unknown as Connection;
 }
 
 async function awaitSlot(world: World, node: SimNode, ask: RequestFactory): Promise<void> {

@@ -34,6 +34,7 @@ export interface PipelinedClientOptions {
 
 export class PipelinedClient implements Client, FlowControl {
   readonly writer: Recorder = new Recorder();
+  readonly link = null;
   readonly pipeline: Pipeline = new Pipeline(this as unknown as PipelinedConnection);
   readonly backPressure: BackPressure = new BackPressure(this.writer as unknown as RespWriter);
   readonly identity: ClientIdentity;

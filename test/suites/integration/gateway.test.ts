@@ -402,9 +402,11 @@ describe('a client is closed', () => {
     relay.refuses = true;
     await breakLink();
     for (let count = 0; count < 9; count++) await call(server, 'PUBLISH', 'news', 'm'.repeat(4_000_000));
+    const before = await gateway.metric('closed_clients_total{reason="not_resumable"}');
     relay.refuses = false;
     await client.closed;
     expect(client.received).toBe('');
+    expect(await gateway.metric('closed_clients_total{reason="not_resumable"}')).toBe(before + 1);
   });
 
   test('if it uses MONITOR', async () => {

@@ -7,6 +7,7 @@ import { describe, expect, test } from 'vitest';
 import { registerLog } from '../../support/node-logs.ts';
 import { Cluster, type NodeProcess } from '../../support/nodes/cluster.ts';
 import { GatewayProcess } from '../../support/nodes/gateway.ts';
+import { InstalledCluster } from '../../support/nodes/installed.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { until } from '../../support/wait.ts';
 
@@ -19,13 +20,13 @@ class Load {
   readonly #steps: number[] = [];
   readonly #loops: Promise<unknown>[] = [];
   readonly #closes: (() => void)[] = [];
-  readonly #port: number;
+  readonly #url: string;
   #isRunning = true;
   #published = 0;
   #received = 0;
 
-  constructor(port: number) {
-    this.#port = port;
+  constructor(url: string) {
+    this.#url = url;
   }
 
   async start() {
@@ -35,7 +36,7 @@ class Load {
         async () => [await shared.incr(key), await shared.get(key)],
         (n) => [n, `${n}`],
       );
-    const nodeRedis = createClient({ url: `redis://127.0.0.1:${this.#port}/1` });
+    const nodeRedis = createClient({ url: `${this.#url}/1` });
     await nodeRedis.on('error', (error) => this.problems.push(`node-redis: ${error}`)).connect();
     this.#closes.push(() => nodeRedis.destroy());
     this.#loop(
@@ -55,6 +56,11 @@ class Load {
     this.#loop(
       () => shared.eval("return redis.call('incr', KEYS[1])", 1, 'script'),
       (n) => n,
+    );
+    const loader = this.#ioredis();
+    this.#loop(
+      async () => String(await loader.script('LOAD', 'return 1')).length,
+      () => 40,
     );
     const watcher = this.#ioredis();
     this.#loop(
@@ -101,7 +107,7 @@ class Load {
   }
 
   #ioredis() {
-    const client = new Redis(this.#port);
+    const client = new Redis(this.#url);
     client.on('error', (error) => this.problems.push(`ioredis: ${error}`));
     client.on('close', () => this.#isRunning && this.problems.push('a connection was closed'));
     this.#closes.push(() => client.disconnect());
@@ -140,16 +146,24 @@ class Load {
 }
 
 async function startLoad(nodes: readonly NodeProcess[], stack: AsyncDisposableStack) {
-  const gateway = stack.use(await GatewayProcess.start(nodes));
+  const { credentials } = nodes[0]!;
+  const gateway = stack.use(
+    await GatewayProcess.start(nodes, credentials ? ['--tls-ca', credentials.caFile] : []),
+  );
   registerLog('gateway', () => gateway.program.out + gateway.program.err);
-  const load = stack.use(new Load(gateway.port));
+  const load = stack.use(
+    new Load(
+      `redis://${credentials ? `:${encodeURIComponent(credentials.password)}@` : ''}127.0.0.1:${gateway.port}`,
+    ),
+  );
   await load.start();
   await load.progress();
   return { gateway, load };
 }
 
 async function startShards(count: number, stack: AsyncDisposableStack) {
-  if (count === 1) return { clusters: [stack.adopt(await Cluster.start(3), (each) => each.stop())] };
+  if (count === 1)
+    return { clusters: [stack.adopt(await new InstalledCluster().bootstrap(), (each) => each.stop())] };
   const sharded = stack.adopt(await Sharded.start(count, 3), (each) => each.stop());
   await sharded.rebalance();
   return { clusters: [...sharded.shards.values()], sharded };

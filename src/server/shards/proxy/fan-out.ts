@@ -201,9 +201,13 @@ export class FanOutCommands {
     const { owners } = this.#parts;
     const { client, command, args, once } = request;
     if ((await owners.read([])) === null) return NOT_LEADER;
+    // A gateway's client has chosen no id, so it cannot send the flush again with another.
+    const isLinked = once?.kind === 'link';
+    let rounds = 0;
     const result = await owners.repeat(
-      () => owners.run([{ command, args }], request),
-      (each) => once !== null || each.errors.length > 0 || coversAllSlots(each),
+      () => owners.run([{ command, args }], rounds++ === 0 ? request : { ...request, once: null }),
+      (each) =>
+        (isLinked ? each.isRepeated : once !== null) || each.errors.length > 0 || coversAllSlots(each),
     );
     const [error] = result?.errors ?? [];
     const code = errorCodeOf(error ?? '');
@@ -212,7 +216,9 @@ export class FanOutCommands {
       client.reply.error(FLUSH_INCOMPLETE);
     else if (
       error !== undefined &&
-      (result?.replies.length === 0 || ['NOSESSION', 'KEYREUSED', 'HORIZON'].includes(code))
+      (result?.replies.length === 0 ||
+        (isLinked && code === 'UNKNOWN') ||
+        ['NOSESSION', 'KEYREUSED', 'HORIZON'].includes(code))
     )
       client.reply.error(error);
     else client.reply.error(errorText(ERRORS.shardsUnflushed));
