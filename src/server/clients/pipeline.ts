@@ -345,9 +345,12 @@ export class Pipeline implements GroupOwner<Request>, ReorderBuffer {
     if (request.kind === 'text') return request.write;
     const { port, proxy, link } = this.#connection;
     // The gateway waits for a leader of this shard. This node has already waited for that of another.
-    const hasLeader =
-      port.engine.leading || (this.#route === 'shard' && port.engine.leaderAddress() !== null);
-    if (link !== null && !hasLeader) return () => this.#connection.disconnect();
+    if (
+      link !== null &&
+      !port.engine.leading &&
+      (this.#route !== 'shard' || port.engine.leaderAddress() === null)
+    )
+      return () => this.#connection.disconnect();
     const slot = redirectSlotOf(request);
     const isRedirected = slot !== undefined && !proxy && !isRemote(this.#route);
     const error = isRedirected ? port.redirection(slot, this.#connection) : port.clusterDown(slot);

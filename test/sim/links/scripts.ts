@@ -51,12 +51,16 @@ function mixedScript(random: Random, database: number): string[] {
       'NO-SUCH-COMMAND',
     ]);
   const commands = (): string[] => Array.from({ length: 1 + random.below(4) }, command);
+  const readsAndWrites = (): string[] => ['a', 'b', 'c'].flatMap((name) => [`GET ${name}`, `INCR ${name}`]);
   const steps: (() => string[])[] = [
     commands,
     commands,
     commands,
     () => ['MULTI', ...commands(), random.pick(['EXEC', 'EXEC', 'DISCARD'])],
     () => [`WATCH ${key()}`, command(), 'MULTI', `INCR ${key()}`, 'EXEC'],
+    readsAndWrites,
+    readsAndWrites,
+    () => ['GET a', 'MULTI', 'INCR a', 'CLIENT GETNAME', 'EXEC'],
     () => ['DBSIZE', `SET new${random.below(1000)} 1`],
     () => [`SELECT ${database + random.below(2)}`],
     () => [`CLIENT SETNAME name${random.below(100)}`, command(), 'CLIENT GETNAME'],

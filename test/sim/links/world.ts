@@ -14,7 +14,7 @@ import { FakeSocket, type LogEntry, SimulatedNode } from './node.ts';
 import { scriptsOf, SUBSCRIBER } from './scripts.ts';
 
 const STEPS_MAX = 200_000;
-const FAULTS = 12;
+const FAULTS = 30;
 const GATEWAY_ID = 'simulated-gateway';
 
 /** Both ends of a link, with the bytes on their way. */

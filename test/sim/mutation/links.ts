@@ -61,7 +61,8 @@ export const LINK_GUARDS: readonly TestedMutation[] = [
     file: CLIENT,
     find: 'else if (this.#end < this.#opening.resent)',
     replace: 'else if (false)',
-    ...SIMULATOR,
+    test: 'src/server/links/link.test.ts',
+    title: 'without the write after it',
   },
   {
     name: 'link-resent-pop',
@@ -73,9 +74,9 @@ export const LINK_GUARDS: readonly TestedMutation[] = [
   },
   {
     name: 'link-alone',
-    fault: 'a change of state overtakes the requests before it',
+    fault: 'requests start while a change of state is in progress',
     file: CLIENT,
-    find: '!this.connection.pipeline.idle && this.#runsAlone(command, args)',
+    find: 'this.#isAlone && !pipeline.idle',
     replace: 'false',
     ...SIMULATOR,
   },
