@@ -13,10 +13,14 @@ vi.mock('./shell/runner.ts', () => ({ Runner: { with: (_argv: unknown, use: () =
 
 /** These only have subcommands. */
 const GROUPS = ['', 'cluster', 'shard', 'top'];
-/** These connect to no cluster, or find it in a folder. The `--url` of `recover` is the node's own. */
+/**
+ * These connect to no cluster, or find it in a folder. The `--url` of `recover` is the node's own, and a
+ * gateway has no login.
+ */
 const OFFLINE = [
   'serve',
   'dev',
+  'gateway',
   'init',
   'apply',
   'check',
@@ -27,7 +31,7 @@ const OFFLINE = [
   'backup list',
 ];
 /** These print a log, or the output of another program. */
-const WITHOUT_REPORT = ['serve', 'dev', 'apply', 'lock'];
+const WITHOUT_REPORT = ['serve', 'dev', 'gateway', 'apply', 'lock'];
 
 function treeOf(command: Command, path: readonly string[] = []): [string, Command][] {
   const below = command.commands.flatMap((verb) => treeOf(verb, [...path, verb.name()]));

@@ -79,12 +79,13 @@ const UNSENT_MESSAGES_MAX: number = Math.min(32 * 1024 * 1024, Math.floor(heapBy
 const OWN_STATE_BYTES = 4 * 1024;
 /** How long a closing connection still discards input, so that the client gets the last reply. */
 const LINGER_MS = 1_000;
+const LINK_NOT_FIRST =
+  'ERR KVORUM.LINK must be the first command of a connection to a node; point the gateway at the nodes, not at another gateway';
 
 export class Connection implements Client, FlowControl, ClientConnection, MemoryHolder {
   readonly id: number;
   readonly port: ConnectionOwner<Connection>;
   readonly link: ClientLink | null;
-  readonly proxy: boolean;
   readonly remoteAddress: string;
   readonly localAddress: string;
   readonly secure: boolean;
@@ -165,7 +166,6 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     const link = (this.link = isLinked ? peer : null);
     const socket: ClientSocket = (this.#socket = isLinked ? peer.socket : peer);
     this.port = port;
-    this.proxy = port.proxy || isLinked;
     this.#output = isLinked ? peer.socket : new Output(peer);
     this.limitReport = new LimitReport(port.limits, this);
     const onError = (text: string): string => {
@@ -211,6 +211,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   get group(): RequestGroup {
     return this.pipeline.group;
+  }
+
+  get proxy(): boolean {
+    return this.link !== null || this.port.proxy;
   }
 
   get userName(): string {
@@ -385,7 +389,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   }
 
   becomeLink(version: string, gatewayId: string): string | null {
-    if (this.link !== null || this.commandCount > 1) return errorText(ERRORS.linkNotFirst);
+    if (this.link !== null || this.commandCount > 1) return LINK_NOT_FIRST;
     const link = this.port.openLink(this, this.#socket as Socket, version, gatewayId);
     if (typeof link === 'string') return link;
     this.#receiver = link;

@@ -12,6 +12,7 @@ import { Link } from './link.ts';
 import { LINK_VERSION, type NodeReport } from './protocol.ts';
 import { RecentMessages } from './recent-messages.ts';
 
+const WRONG_VERSION = `ERR this node supports only version ${LINK_VERSION} of the gateway's protocol; run the same release on both`;
 const TICK_MS = 1000;
 const GATEWAY_ID = /^[\w-]{16,64}$/;
 
@@ -36,8 +37,7 @@ export class Links implements GatewayLinks {
 
   rejection(version: string, gatewayId: string): string | null {
     const { engine } = this.#port;
-    if (version !== String(LINK_VERSION) || !GATEWAY_ID.test(gatewayId))
-      return errorText(ERRORS.linkVersion, { version: LINK_VERSION });
+    if (version !== String(LINK_VERSION) || !GATEWAY_ID.test(gatewayId)) return WRONG_VERSION;
     // A node knows the version of the cluster only from its log.
     if (engine.store.format >= FORMAT_OF.linkedWrites) return null;
     return engine.caughtUp ? gatewayTooNew(engine.store.format) : errorText(ERRORS.loading);

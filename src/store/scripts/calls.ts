@@ -106,10 +106,13 @@ const NODE_LOCAL: ReadonlySet<string> = new Set(
   ).split(' '),
 );
 
-/** Additional node-local commands, which entries before log format 6 treat as unknown. */
-const NODE_LOCAL_SINCE_FORMAT_6: ReadonlySet<string> = new Set(
-  'clusterscan commandlog hotkeys trimslots xcfgset xidmprecord'.split(' '),
-);
+/** Additional node-local commands. Entries before the given log format treat them as unknown. */
+const NODE_LOCAL_SINCE: ReadonlyMap<string, number> = new Map([
+  ...'clusterscan commandlog hotkeys trimslots xcfgset xidmprecord'
+    .split(' ')
+    .map((name) => [name, 6] as const),
+  ['kvorum.link', FORMAT_OF.linkedWrites],
+]);
 
 /** The context of the commands that a script calls. They never block. */
 class CallContext extends StateView implements Context {

@@ -32,7 +32,7 @@ const WITH_PASSWORD = ['--password', PASSWORD];
 const PROBES = ['GET /health', 'GET /livez', 'GET /readyz'];
 /** The same files on every node of a release. */
 const STATIC = /^GET \/(?:|console\/.*|favicon\.\w+|docs(?:\/.*)?|v1\/openapi\.json)$/;
-const LOGIN_COMMANDS = ['auth', 'hello', 'quit', 'reset'];
+const LOGIN_COMMANDS = ['auth', 'hello', 'kvorum.link', 'quit', 'reset'];
 
 /** Bodies that are valid for the routes that validate before they authenticate. */
 const BODIES: Record<string, object> = {

@@ -18,7 +18,7 @@ import { InProcessCluster } from '../nodes/in-process.ts';
 import { Sharded } from '../nodes/sharded.ts';
 import { type Contents, contentsAt, contentsOf, runIn } from './contents.ts';
 import { firstPortOf, fixtureOf, type GroupName, groupOf, unpack } from './fixture.ts';
-import { kvorum } from '../processes.ts';
+import { kvorum, run } from '../processes.ts';
 import { LATEST } from '../release.ts';
 import { call } from '../resp-client.ts';
 import { temporaryDirectory } from '../temporary.ts';
@@ -55,17 +55,18 @@ class Disks extends AsyncDisposableStack {
     await write();
     if (!this.isFull) return;
     const { blocks, bavail, bsize } = statfsSync(directory);
-    resize(directory, (blocks - bavail) * bsize + freeBytes);
+    await resize(directory, (blocks - bavail) * bsize + freeBytes);
     this.#shrunk.push(directory);
   }
 
-  free(): void {
-    for (const directory of this.#shrunk.splice(0)) resize(directory, DISK_BYTES);
+  async free(): Promise<void> {
+    for (const directory of this.#shrunk.splice(0)) await resize(directory, DISK_BYTES);
   }
 }
 
-function resize(disk: string, bytes: number): void {
-  execFileSync('mount', ['-o', `remount,size=${bytes}`, disk]);
+/** Must not block: the nodes in this process would take that for a freeze, and drop the next write. */
+async function resize(disk: string, bytes: number): Promise<void> {
+  await run('mount', ['-o', `remount,size=${bytes}`, disk]);
 }
 
 /** Returns the contents after {@link DELETED} was deleted. */
@@ -141,7 +142,7 @@ async function expectUsable(groups: readonly Cluster[], disks: Disks, contents: 
   await launch(groups);
   expect(await contentsAt(first)).toMatchObject(afterDeletion(contents));
   if (disks.isFull) expect(await write(first)).toMatch(/^-OOM /);
-  disks.free();
+  await disks.free();
   await until('a write to be accepted', async () => (await write(first)) === 'OK' && isReady(first));
 }
 

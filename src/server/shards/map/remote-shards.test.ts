@@ -31,6 +31,6 @@ test('a remote shard keeps its listed name when a node that is still replaying i
 
 test('the first poll of a shard reports lost messages, unless the shard has no slots', async () => {
   const claim = { epoch: 1, slots: [[0, 9]] } as const;
-  expect((await polled([{ ...claim, owner: 'other' }])).messages.mock.calls).toEqual([[null]]);
+  expect((await polled([{ ...claim, owner: 'other' }])).messages.mock.calls).toEqual([[null, 'other']]);
   expect((await polled([{ ...claim, owner: 'main' }])).messages).not.toHaveBeenCalled();
 });
