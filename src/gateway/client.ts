@@ -55,13 +55,13 @@ export class Client implements MemoryHolder {
   /** 0 while the client waits for a node. */
   attempt = 0;
   countedBytes = 0;
-  /** When the client last began a request or an attempt, or got further with one. */
-  progressAt: number = performance.now();
   /** Since when no attempt has got anywhere. */
   interruptedAt: number = performance.now();
   readonly #owner: ClientOwner;
   readonly #output: Output;
   #link: NodeLink | null = null;
+  /** When the client last began a request or an attempt, or got further with one. */
+  #progressAt = performance.now();
   #attachedAt = 0;
   /** Whether this attempt has finished a request. */
   #hasReplied = false;
@@ -123,6 +123,12 @@ export class Client implements MemoryHolder {
     return this.#received > this.#replied || (this.#flags & CHECKPOINT.listens) !== 0;
   }
 
+  get stalledSince(): number {
+    const owesInput =
+      this.#received === this.#starvedAt || (this.#received === this.#replied && this.#kept < this.#replied);
+    return owesInput || this.#output.unsent > 0 ? this.#progressAt : Infinity;
+  }
+
   get bytes(): number {
     const unsentBytes = this.socket.destroyed ? 0 : this.#output.unsent;
     if (this.#phase === 'closed') return unsentBytes;
@@ -137,7 +143,7 @@ export class Client implements MemoryHolder {
     if (this.#everSent === this.#replied) this.#since = time;
     this.#link = link;
     this.attempt = attempt;
-    this.#attachedAt = this.progressAt = performance.now();
+    this.#attachedAt = this.#progressAt = performance.now();
     this.#hasReplied = false;
     this.#unsent = state === '' ? [...this.#input] : [state, ...this.#input];
     this.#sent = this.#kept - state.length;
@@ -188,6 +194,7 @@ export class Client implements MemoryHolder {
         break;
       case FRAME.credit:
         this.#credit = frame.first;
+        if (frame.second !== this.#starvedAt) this.#progressAt = performance.now();
         this.#starvedAt = frame.second;
         this.#send();
         break;
@@ -209,7 +216,7 @@ export class Client implements MemoryHolder {
   #onInput(text: string): void {
     if (this.#phase !== 'open') return;
     if (this.#received === this.#replied) this.#onFirstInput();
-    else if (this.#starvedAt === this.#received) this.progressAt = performance.now();
+    else if (this.#starvedAt === this.#received) this.#progressAt = performance.now();
     this.#input.push(text);
     this.#unsent.push(text);
     this.#received += text.length;
@@ -218,7 +225,7 @@ export class Client implements MemoryHolder {
   }
 
   #onFirstInput(): void {
-    this.#waitingSince = this.progressAt = performance.now();
+    this.#waitingSince = this.#progressAt = performance.now();
     if ((this.#flags & CHECKPOINT.listens) === 0) this.interruptedAt = this.#waitingSince;
     const time = this.#link?.report?.time ?? 0;
     if (time - this.#since > SINCE_AGE_MS_MAX)
@@ -270,9 +277,9 @@ export class Client implements MemoryHolder {
   /** When memory is short, only a client whose request can't run without more input is read. */
   updateReading(): void {
     const isNeeded = this.#link !== null && this.#starvedAt === this.#received;
-    const hasRoom =
-      this.#received - Math.max(this.#sent, this.#replied) < UNSENT_BYTES_MAX && !this.#owner.memory.isShort;
-    const pauses = this.#phase === 'open' && !hasRoom && !isNeeded;
+    const { reads } = this.#owner.memory;
+    const hasRoom = this.#received - Math.max(this.#sent, this.#replied) < UNSENT_BYTES_MAX;
+    const pauses = this.#phase === 'open' && (isNeeded ? reads === 'none' : reads !== 'all' || !hasRoom);
     if (pauses === this.#isPaused) return;
     this.#isPaused = pauses;
     if (pauses) this.socket.pause();
@@ -302,7 +309,7 @@ export class Client implements MemoryHolder {
   }
 
   #onOutputTaken(): void {
-    this.progressAt = performance.now();
+    this.#progressAt = performance.now();
     this.#reportTaken();
     this.#update();
   }
@@ -316,7 +323,7 @@ export class Client implements MemoryHolder {
   #onCheckpoint(link: NodeLink, frame: Frame): void {
     const { first: replied, second: kept, flags } = frame;
     if (replied > this.#replied) {
-      this.progressAt = this.#waitingSince = performance.now();
+      this.#progressAt = this.#waitingSince = performance.now();
       this.#hasReplied = true;
     }
     this.#replied = replied;
@@ -367,7 +374,7 @@ export class Client implements MemoryHolder {
   /** A socket reports nothing while its client reads a long reply. */
   checkProgress(): void {
     const bytes = sentBytes(this.socket);
-    if (bytes !== this.#lastSentBytes) this.progressAt = performance.now();
+    if (bytes !== this.#lastSentBytes) this.#progressAt = performance.now();
     this.#lastSentBytes = bytes;
   }
 

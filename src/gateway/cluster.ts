@@ -20,7 +20,7 @@ const FALLBACK_MS = 1000;
 
 type OpenLink = NodeLink & { readonly report: NodeReport };
 
-export interface ClusterListener {
+export interface ClusterListener extends Pick<LinkListener, 'onBusy'> {
   /** Whether clients wait to be resumed. */
   readonly hasWaiting: boolean;
   /** The previous link has lost its clients. */
@@ -84,6 +84,10 @@ export class Cluster implements LinkListener {
 
   onFrame(link: NodeLink, frame: Frame): void {
     if (link === this.current) this.#listener.onFrame(link, frame);
+  }
+
+  onBusy(isBusy: boolean): void {
+    this.#listener.onBusy(isBusy);
   }
 
   onChanged(link: NodeLink): void {

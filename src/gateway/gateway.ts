@@ -133,6 +133,10 @@ export class Gateway implements ClientOwner, ClusterListener {
     for (const client of this.#detached) this.#attach(client, link);
   }
 
+  onBusy(isBusy: boolean): void {
+    this.memory.setLinkBusy(isBusy);
+  }
+
   onReplaced(): void {
     for (const client of this.clients) client.close('new_cluster');
   }

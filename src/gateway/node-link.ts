@@ -25,6 +25,7 @@ const REDIAL_MS_MAX = 1000;
  */
 const LIVE_SILENT_MS_MAX = 7000;
 const SILENT_MS_MAX = 10_000;
+const UNSENT_BYTES_MAX: number = 8 * 1024 * 1024;
 const ERROR_CHARS_MAX = 300;
 /** The errors of a node that is starting, or full. */
 const PASSING_ERROR = /^-(?:LOADING|CLUSTERDOWN|ERR max number)/;
@@ -39,14 +40,14 @@ export interface LinkListener {
   /** Called when the report or the problem has changed, or the connection has ended. */
   onChanged(link: NodeLink): void;
   onFrame(link: NodeLink, frame: Frame): void;
+  /** Whether the node has yet to read much of what it was sent. */
+  onBusy(isBusy: boolean): void;
 }
 
 export class NodeLink {
   readonly name: string;
   readonly host: string;
-  readonly frames: FrameWriter = new FrameWriter(setImmediate, (bytes) =>
-    this.#output?.put(bytes, 0, bytes.length),
-  );
+  readonly frames: FrameWriter = new FrameWriter(setImmediate, (bytes) => this.#send(bytes));
   /** Null unless the link is open. */
   report: NodeReport | null = null;
   /** Why the last connection has failed; null if it has not. */
@@ -63,6 +64,7 @@ export class NodeLink {
   #redialMs = REDIAL_MS_MIN;
   #silentMs = 0;
   #awaitsStatus = false;
+  #isBusy = false;
 
   constructor(address: Address, gatewayId: string, listener: LinkListener) {
     this.name = nameOf(address);
@@ -96,9 +98,21 @@ export class NodeLink {
 
   close(): void {
     clearTimeout(this.#timer);
-    this.#connection?.abort();
+    const connection = this.#connection;
     this.#connection = this.#output = this.report = null;
+    // Only now, because a TLS socket reports its end within this call.
+    connection?.abort();
     this.frames.flush();
+    this.#setBusy(false);
+  }
+
+  #send(bytes: Buffer): void {
+    this.#output?.put(bytes, 0, bytes.length);
+    if ((this.#output?.unsent ?? 0) > UNSENT_BYTES_MAX) this.#setBusy(true);
+  }
+
+  #setBusy(isBusy: boolean): void {
+    if (isBusy !== this.#isBusy) this.#listener.onBusy((this.#isBusy = isBusy));
   }
 
   async #dial(): Promise<void> {
@@ -116,7 +130,7 @@ export class NodeLink {
     socket.on('close', () => fail({ text: 'the connection has closed', isLasting: false }));
     if (connection.signal.aborted) return void socket.destroy();
     connection.signal.addEventListener('abort', () => socket.destroy());
-    this.#output = new Output(socket);
+    this.#output = new Output(socket.on('drain', () => this.#setBusy(false)));
     socket.write(commandText([LINK_COMMAND, String(LINK_VERSION), this.#gatewayId]));
     const reader = new FrameReader((frame) => connection.signal.aborted || this.#onFrame(frame));
     let isAccepted = false;

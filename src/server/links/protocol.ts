@@ -229,6 +229,7 @@ export class FrameWriter {
       const part = text.slice(at, at + PAYLOAD_BYTES_MAX);
       this.add(FRAME.input, attempt, replied, taken, 0, part.length);
       this.#writer.characters(part);
+      if (this.#writer.length > KEPT_BUFFER_BYTES_MAX / 2) this.flush();
     }
   }
 

@@ -110,7 +110,7 @@ const NODE_LOCAL: ReadonlySet<string> = new Set(
 const NODE_LOCAL_SINCE: ReadonlyMap<string, number> = new Map([
   ...'clusterscan commandlog hotkeys trimslots xcfgset xidmprecord'
     .split(' ')
-    .map((name) => [name, 6] as const),
+    .map((name) => [name, FORMAT_OF.newerCommands] as const),
   ['kvorum.link', FORMAT_OF.linkedWrites],
 ]);
 
@@ -443,7 +443,7 @@ export class ScriptCalls implements ScriptHost {
   }
 
   #isNodeLocal(name: string): boolean {
-    return NODE_LOCAL.has(name) || (hasNewOptions(this.#context) && NODE_LOCAL_SINCE_FORMAT_6.has(name));
+    return NODE_LOCAL.has(name) || this.#context.format >= (NODE_LOCAL_SINCE.get(name) ?? Infinity);
   }
 
   #unknownCommandError(args: readonly string[]): string {
