@@ -66,6 +66,8 @@ class World implements ClientOwner {
     this.#random = random;
     this.#isDirect = isDirect;
     this.#leader.lead(this.#term);
+    // A node accepts a link only when its log has the version of the cluster.
+    while (this.log.length === 0) this.#runLeader();
     this.#wire = new Wire(this.#leader, this);
   }
 

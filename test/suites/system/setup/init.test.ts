@@ -41,7 +41,9 @@ describe.runIf(hasTool('openssl'))('kvorum init', () => {
     const { dir, init } = newDirectory();
     await init('LocalHost 127.0.0.2 [::1] --port 7000');
     for (const name of ['', ...Object.keys(filesIn(dir))])
-      expect(statSync(join(dir, name)).mode & 0o077, name).toBe(/\.(?:crt|cfg)$/.test(name) ? 0o044 : 0);
+      expect(statSync(join(dir, name)).mode & 0o077, name).toBe(
+        /\.(?:crt|cfg)$|gateway\./.test(name) ? 0o044 : 0,
+      );
     for (const node of ['n1', 'n2', 'n3']) {
       const file = join(dir, node, 'kvorum.conf');
       writeFileSync(file, readFileSync(file, 'utf8').replace('/etc/kvorum/', ''));
