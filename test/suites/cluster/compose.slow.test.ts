@@ -68,7 +68,7 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     expect(() => compose('exec', '-T', 'n1', 'kvorum', 'backup', 'x')).toThrow('pass - as the file');
     const { PATH: _, ...env } = process.env;
     const reader = new Reader(env);
-    const [backup] = sourcesOf('docs/operations/docker.md', 'Take a backup', 'sh');
+    const [backup] = sourcesOf('docs/operations/docker.md', 'Backups', 'sh');
     const docker = `env -C '${ROOT}' docker ${COMPOSE.join(' ')} </dev/null`;
     await reader.runCommands(`${backup.replace('docker compose', docker)}\nkvorum backup verify shop.backup`);
   });
