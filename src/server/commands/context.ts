@@ -23,17 +23,23 @@ import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';
 import type { LimitLog } from '../activity/limit-log.ts';
 
+/**
+ * What a node appears to be. It is as the port says, but a gateway's client always sees a single Redis
+ * server.
+ */
+export interface ServerView {
+  readonly proxy: boolean;
+  readonly isPrimary: boolean;
+  readonly clusterEnabled: boolean;
+}
+
 /** One client connection. */
-export interface ClientConnection extends Subscriber {
+export interface ClientConnection extends Subscriber, ServerView {
   /** The selected database. */
   readonly database: number;
   /** Unique among the processes of all nodes: see `clients/client-ids.ts`. */
   readonly id: number;
   readonly port: PortContext;
-  /** As those of the port, except for a gateway's client, which always sees a single Redis server. */
-  readonly proxy: boolean;
-  readonly isPrimary: boolean;
-  readonly clusterEnabled: boolean;
   protocol: 2 | 3;
   /** The writer for the reply to the current request. */
   readonly reply: ReplyWriter;

@@ -5,7 +5,7 @@ import { countOf } from '../../store/slots/ranges.ts';
 import type { DeniedRequest } from '../access/acl-log.ts';
 import { lockStatistics } from '../locks/lock-statistics.ts';
 import type { NodeStatus } from '../reports/status.ts';
-import type { ClientConnection, LocalCommand, PortContext } from './context.ts';
+import type { LocalCommand, PortContext, ServerView } from './context.ts';
 import { VERSION } from '../version.ts';
 import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
@@ -15,9 +15,7 @@ import { modeOf, PROXY_IS_PRIMARY } from './replication.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
 
 export type Fields = readonly (readonly [name: string, value: string | number])[];
-type Section = (port: PortContext, status: NodeStatus, view: ClientView) => Fields;
-/** What depends on the client that asks. */
-type ClientView = Pick<ClientConnection, 'proxy' | 'isPrimary' | 'clusterEnabled'>;
+type Section = (port: PortContext, status: NodeStatus, view: ServerView) => Fields;
 
 /** In the order in which they are shown. */
 const SECTIONS: ReadonlyMap<string, Section> = new Map<string, Section>([
@@ -327,7 +325,7 @@ function stats({
  * Redis's offsets count bytes; here they count log entries. A follower that acts as a primary keeps the
  * fields of a replica, which monitors read.
  */
-function replication({ engine }: PortContext, status: NodeStatus, { isPrimary }: ClientView): Fields {
+function replication({ engine }: PortContext, status: NodeStatus, { isPrimary }: ServerView): Fields {
   const common: Fields = [
     ['master_failover_state', 'no-failover'],
     ['master_replid', hashedName(status.clusterId)],
@@ -437,7 +435,7 @@ function latencyStatistics({ engine }: PortContext): Fields {
 /**
  * `cluster_enabled` is 1 by default even at a proxy, because the cluster client of redis-py requires that.
  */
-function cluster({ shards }: PortContext, _status: NodeStatus, view: ClientView): Fields {
+function cluster({ shards }: PortContext, _status: NodeStatus, view: ServerView): Fields {
   const enabled = ['cluster_enabled', Number(view.clusterEnabled)] as const;
   if (shards?.isSharded !== true) return [enabled];
   const { name, slots, state } = shards.own;

@@ -1,10 +1,13 @@
 /** Commands about this node, for the console's command line. `POST /v1/command` rejects them. */
 import { rejectionOf } from '../../store/errors.ts';
-import type { ClientConnection, PortContext } from '../commands/context.ts';
+import type { ClientConnection, PortContext, ServerView } from '../commands/context.ts';
 import { resolve } from '../commands/table.ts';
 import { JsonReply } from '../json/json-reply.ts';
 
-/** These commands reply synchronously, and use only the connection fields in {@link Caller}. */
+/**
+ * These commands reply synchronously, and use only the connection fields in {@link Caller} and {@link
+ * ServerView}.
+ */
 export const LOCAL_COMMANDS: readonly string[] = [
   'info',
   'role',
@@ -41,7 +44,15 @@ export async function runLocal(
   else {
     port.engine.activity.counts(command);
     await command.prefetch?.(port, args);
-    const connection = { ...caller, port, protocol: 3, countAllocated: (_bytes) => {} } as ClientConnection;
+    const { proxy, isPrimary, settings } = port;
+    const view: ServerView = { proxy, isPrimary, clusterEnabled: settings.clusterEnabled };
+    const connection = {
+      ...caller,
+      ...view,
+      port,
+      protocol: 3,
+      countAllocated: (_bytes) => {},
+    } as ClientConnection;
     const rejection = rejectionOf(() => command.run(connection, args, reply));
     if (rejection !== null) reply.error(rejection);
   }

@@ -125,7 +125,7 @@ describe.each([
     const commands = catalogue.all.filter(({ subcommands }) => subcommands.length === 0);
     for (const [port, table, open] of [
       [node.port, commands.map(({ spec }) => [spec.name, spec] as const), LOGIN_COMMANDS],
-      [sentinelPort, [...SENTINEL_COMMANDS], LOGIN_COMMANDS.slice(0, 3)],
+      [sentinelPort, [...SENTINEL_COMMANDS], ['auth', 'hello', 'quit']],
     ] as const) {
       const replying: string[] = [];
       for (const [name, { arity }] of table)
