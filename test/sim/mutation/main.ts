@@ -3,8 +3,8 @@
  *
  *   npm run test:mutation [-- --group NAME --only NAME,NAME --seeds N --jobs N]
  *
- * For each guard, prints the first seed that detects its removal, and the violated invariant. If N seeds
- * detect nothing, the simulator's golden scripts are tried, each of which provokes one risky situation on
+ * For each guard, prints the first seed that detects its removal, and the violated invariant. Where seeds
+ * detect nothing, the simulator's golden scripts run instead, each of which provokes one risky situation on
  * purpose. The rules in `slow-entries.ts` and `unit-tested.ts` have one test each instead. Exit code 1: the
  * removal of a guard was not detected, or the seed, script or test that detected it also fails with the guard
  * in place.
@@ -89,20 +89,25 @@ function play(
   });
 }
 
-async function examine(mutation: Mutation, seeds: number): Promise<Outcome> {
+async function examine(mutation: Mutation, seeds: string | undefined): Promise<Outcome> {
   const began = performance.now();
-  const simulator =
-    mutation.world === 'shards'
-      ? [SHARDS_SIMULATOR]
-      : [SIMULATOR, '--world', mutation.world, '--workers', '1'];
-  if (mutation.readLease !== undefined) simulator.push('--read-lease', mutation.readLease);
-  let finding = await play(mutation, SEED_FINDING, [...simulator, '--seeds', String(seeds)]);
+  const { world, readLease } = mutation;
+  let finding: Finding | null;
   let same: Finding | null = null;
-  if (finding !== null) {
-    const seed = finding.where.replace('seed ', '');
-    same = await play(null, SEED_FINDING, [...simulator, '--seed', seed]);
-  } else if (mutation.world === 'core') {
+  if (world === 'scripts') {
     finding = await play(mutation, SCRIPT_FINDING, [SCRIPTS]);
+    same = await play(null, SCRIPT_FINDING, [SCRIPTS]);
+  } else {
+    const simulator =
+      world === 'shards' ? [SHARDS_SIMULATOR] : [SIMULATOR, '--world', world, '--workers', '1'];
+    if (readLease !== undefined) simulator.push('--read-lease', readLease);
+    finding = await play(mutation, SEED_FINDING, [
+      ...simulator,
+      '--seeds',
+      seeds ?? `${DEFAULT_SEEDS[world]}`,
+    ]);
+    if (finding !== null)
+      same = await play(null, SEED_FINDING, [...simulator, '--seed', finding.where.replace('seed ', '')]);
   }
   return { mutation, finding, false: same !== null, seconds: (performance.now() - began) / 1000 };
 }
@@ -169,9 +174,7 @@ async function main(): Promise<void> {
   let detected = 0;
   const work = async (): Promise<void> => {
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
-      const outcome = await ('test' in next
-        ? test(next, mutations)
-        : examine(next, Number(values.seeds ?? DEFAULT_SEEDS[next.world])));
+      const outcome = await ('test' in next ? test(next, mutations) : examine(next, values.seeds));
       printOutcome(outcome);
       if (outcome.finding !== null && !outcome.false) detected += 1;
     }

@@ -31,8 +31,11 @@ export interface Edit {
 }
 
 export interface Mutation extends Edit {
-  /** Which of the three simulators detects the removal of the guard. */
-  readonly world: 'core' | 'node' | 'shards';
+  /**
+   * Which of the three simulators detects the removal of the guard. `scripts`: only the golden scripts of the
+   * core do, because seeds seldom reach the situation.
+   */
+  readonly world: 'core' | 'node' | 'shards' | 'scripts';
   readonly readLease?: LeaseMode;
 }
 
@@ -115,7 +118,7 @@ export const MUTATIONS: readonly Mutation[] = [
     file: 'raft/election.ts',
     find: 'if (now - Math.max(contact, role.since) >= options.electionMs) reason',
     replace: 'if (now < 0) reason',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'disk-stall',
@@ -123,7 +126,7 @@ export const MUTATIONS: readonly Mutation[] = [
     file: 'raft/election.ts',
     find: 'return now - inFlight.since >= options.electionMs + inFlight.bytes / BYTES_PER_MS_MIN;',
     replace: 'return now < inFlight.since;',
-    world: 'core',
+    world: 'scripts',
   },
 
   // --- Replication -----------------------------------------------------------------------------------------
@@ -215,7 +218,7 @@ export const MUTATIONS: readonly Mutation[] = [
     file: 'raft/snapshots.ts',
     find: '    persist.inFlight.through = node.commitIndex;',
     replace: '    persist.inFlight.through = persist.inFlight.through;',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'restore-once',
@@ -257,7 +260,7 @@ export const MUTATIONS: readonly Mutation[] = [
     file: 'raft/replication.ts',
     find: 'if (reply.round > progress.round) progress.round = reply.round;',
     replace: 'progress.round = role.reads.round;',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'follower-read-five-voters',
@@ -266,7 +269,7 @@ export const MUTATIONS: readonly Mutation[] = [
     find: 'quorumValue(node.log.configuration, hasConfirmed)',
     replace:
       'node.log.configuration.voters.length === 5 || quorumValue(node.log.configuration, hasConfirmed)',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'follower-read-learner',
@@ -275,7 +278,7 @@ export const MUTATIONS: readonly Mutation[] = [
     find: 'quorumValue(node.log.configuration, hasConfirmed)',
     replace:
       'node.log.configuration.learners.some(({ id }) => id === sender) || quorumValue(node.log.configuration, hasConfirmed)',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'follower-read-joint',
@@ -283,7 +286,7 @@ export const MUTATIONS: readonly Mutation[] = [
     file: 'raft/reads.ts',
     find: 'quorumValue(node.log.configuration, hasConfirmed)',
     replace: 'quorumValue({ ...node.log.configuration, outgoing: [] }, hasConfirmed)',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'read-applied',
@@ -333,7 +336,7 @@ export const MUTATIONS: readonly Mutation[] = [
     file: 'raft/membership.ts',
     find: 'if (commitIndex < role.noopIndex)\n    return reject(',
     replace: 'if (commitIndex < 0)\n    return reject(',
-    world: 'core',
+    world: 'scripts',
   },
   {
     name: 'change-one-at-a-time',
