@@ -136,7 +136,12 @@ async function expectUsable(groups: readonly Cluster[], disks: Disks, contents: 
   await launch(groups);
   expect(await contentsAt(last)).toMatchObject(contents);
   if (!disks.isFull) expect(await write(last)).toBe('OK');
-  expect(await call(first, 'DEL', DELETED)).toBe(1);
+  // A start, and a snapshot from the leader, each begin a segment before the old ones are removed.
+  const deleted = await waitFor('space for a deletion', async () => {
+    const reply = await call(first, 'DEL', DELETED);
+    return disks.isFull && String(reply).startsWith('-OOM ') ? null : reply;
+  });
+  expect(deleted).toBe(1);
   for (const group of groups) await group.compareDigests();
   for (const group of groups) await group.killAll();
   await launch(groups);
