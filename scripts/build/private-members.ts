@@ -11,12 +11,13 @@ import { type ESTree, parseSync, Visitor } from 'rolldown/utils';
 
 /** Their subfolders are not included. */
 const FOLDERS = [
+  'gateway',
   'memory',
   'store',
   'transport',
   'wal',
   ...['base', 'encoding', 'keyspace', 'replicated', 'types'].map((name) => `store/${name}`),
-  ...['abandonment', 'activity', 'clients', 'engine', 'resp', 'routing', 'sockets', 'watch'].map(
+  ...['abandonment', 'activity', 'clients', 'engine', 'links', 'resp', 'routing', 'sockets', 'watch'].map(
     (name) => `server/${name}`,
   ),
   ...['batching', 'blocking', 'slices'].map((name) => `server/engine/${name}`),

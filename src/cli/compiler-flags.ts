@@ -1,7 +1,7 @@
 /**
- * Makes V8 optimize a node's code sooner. Much of that code runs only once for each log entry, and returns
- * early. With V8's defaults it is still unoptimized after tens of thousands of entries, and again for as long
- * after each deoptimization.
+ * Makes V8 optimize the code of a node or a gateway sooner. Much of that code runs only once for each log
+ * entry, and returns early. With V8's defaults it is still unoptimized after tens of thousands of entries,
+ * and again for as long after each deoptimization.
  */
 import { setFlagsFromString } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';

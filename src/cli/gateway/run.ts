@@ -15,6 +15,7 @@ import { readDuration, readFlag, size, wholeNumber } from '../../server/config/v
 import { newLogger } from '../../server/logging/log.ts';
 import { versionOfFiles } from '../../server/tls/files.ts';
 import { VERSION } from '../../server/version.ts';
+import { optimizeSooner } from '../compiler-flags.ts';
 import { exit } from '../exit.ts';
 import { stopSignal } from '../stop-signal.ts';
 import { notifySystemd } from '../systemd.ts';
@@ -82,6 +83,8 @@ export async function runGateway(flags: GatewayFlags): Promise<void> {
     for (const each of [server, probes])
       each.on('error', (error) => logger.warn(`cannot accept a connection: ${error.message}`));
     // An application may start before its cluster, so systemd must not wait for a leader.
+    optimizeSooner('maglev');
+    server.once('connection', () => optimizeSooner('turbofan'));
     const systemd = notifySystemd(logger);
     if (systemd !== null) systemd.obstacle = () => null;
     logger.info(`kvorum ${VERSION} gateway is listening: clients at ${address}${http}`);
