@@ -564,14 +564,6 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'node',
   },
   {
-    name: 'unknown-outcome',
-    fault: 'a write with an unknown outcome is reported as not executed',
-    file: 'server/engine/executor.ts',
-    find: 'return UNKNOWN;',
-    replace: 'return NOT_LEADER;',
-    world: 'node',
-  },
-  {
     name: 'once',
     fault: 'a write that is retried with the same sequence number runs again',
     file: 'store/replicated/exactly-once.ts',

@@ -5,6 +5,15 @@ const WAIT_PROTOCOL = 'test/suites/unit/wait-protocol.test.ts';
 
 export const UNIT_TESTED: readonly TestedMutation[] = [
   {
+    name: 'unknown-outcome',
+    fault: 'a write with an unknown outcome is reported as not executed',
+    file: 'server/engine/executor.ts',
+    find: 'return UNKNOWN;',
+    replace: 'return NOT_LEADER;',
+    test: 'src/server/engine/requests.test.ts',
+    title: 'whose outcome was reported as unknown',
+  },
+  {
     name: 'apply-consent',
     fault: 'kvorum apply removes users without consent',
     file: 'cli/apply/change-plan.ts',
