@@ -109,12 +109,16 @@ function httpPortOf({ httpPort, socket }: GatewayFlags, port: number): number | 
 }
 
 async function nodesOf(flags: GatewayFlags, logger: Logger): Promise<Address[]> {
-  const { nodes, database } = readUrls('--url', [flags.url]);
+  const { nodes, database, user, password } = readUrls('--url', [flags.url]);
   if (nodes.some(({ kind }) => kind === 'http'))
     throw new CliError('--url: a gateway needs the client ports of the nodes; use redis:// or rediss://');
   if (database !== undefined)
     throw new CliError(
       `--url: a gateway selects no database; move /${database} to the URL of the application`,
+    );
+  if ((user ?? password) !== undefined)
+    throw new CliError(
+      '--url: a gateway has no login; move the user and password to the URL of the application',
     );
   const { tlsCa = null, tlsCert = null, tlsKey = null } = flags;
   let secure: Secure | null = null;

@@ -566,6 +566,7 @@ test.each([
   ['the HTTP port', () => ['--url', server.httpUrl.replace('http://', '')], /not the client port/],
   ['TLS at a node without it', () => ['--url', `rediss://127.0.0.1:${server.port}`], /without TLS/],
   ['another gateway', () => ['--url', `127.0.0.1:${gateway.port}`], /not at another gateway/],
+  ['a password', () => ['--url', `redis://:secret@127.0.0.1:${server.port}`], /^(?!.*secret).*has no login/],
   ['an open address', () => ['--url', server.url, '--host', '0.0.0.0'], /--listen-cert/],
   ['a port in use', () => ['--url', server.url, '--port', String(server.port)], /EADDRINUSE.*--port/],
 ])('a gateway does not start with %s', async (_, args, error) => {
