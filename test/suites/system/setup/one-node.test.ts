@@ -1,8 +1,9 @@
 /** `kvorum apply` from behind a jump host, with a cluster of one node. The second test creates it. */
 import { describe, expect, test } from 'vitest';
+import { sourcesOf } from '../../../support/examples.ts';
 import { canOperate, HOSTS, Operator, PATIENTLY, STEP } from './operator.ts';
 
-const [HOST] = HOSTS;
+const [HOST, APPLICATION_HOST] = HOSTS;
 /** The node, sshd and systemd write to the paths that it leaves out. */
 const TREE = `find /etc /opt /usr/local /srv /root /tmp /var/backups /var/lib /run/kvorum* \\
   \\( -path '/var/lib/kvorum/*' -o -path '/var/backups/kvorum/*' -o -path /var/lib/systemd -o -path /var/lib/sudo \\) -prune \\
@@ -14,6 +15,12 @@ const BUCKET = `require('node:http').createServer((request, response) => {
   require('node:fs').appendFileSync('/run/methods', request.method + '\\n');
   response.writeHead(request.method === 'GET' ? 200 : 403).end('<ListBucketResult></ListBucketResult>');
 }).listen(9000, '127.0.0.1', () => require('node:fs').writeFileSync('/run/methods', ''));`;
+
+/** A plain client. Its arguments are a port or a Unix socket, and the password. */
+const CLIENT = `const [, address, password] = process.argv;
+const socket = require('node:net').connect(address);
+socket.write(['AUTH ' + password, 'INCR visits', 'QUIT', ''].join('\\r\\n'));
+socket.pipe(process.stdout);`;
 
 describe.runIf(canOperate())('kvorum apply with one node', STEP, () => {
   const operator = new Operator('office', [HOST]);
@@ -39,6 +46,42 @@ describe.runIf(canOperate())('kvorum apply with one node', STEP, () => {
     expect(await operator.type('kvorum apply --new-cluster')).toMatch(
       /^Ready: n1\..*Only the machine of n1 has reached 10.0.0.1:6380.*10.0.0.1:26379/ms,
     );
+  });
+
+  test("writes the files with which the gateway runs on an application's machine", async () => {
+    await operator.addMachine(APPLICATION_HOST);
+    const machine = operator.at(APPLICATION_HOST);
+    const files = 'kvorum-*.tar.gz* cluster/operator/{gateway.env,ca.crt,kvorum-gateway.service}';
+    await operator.type(`scp ${files} ${APPLICATION_HOST}:`);
+    await machine.run(`cd ~admin\n${sourcesOf('docs/guides/install.md', 'On a server', 'sh')[1]}`);
+    const [install] = sourcesOf('docs/guides/gateway.md', 'Install it', 'sh');
+    await operator.type(`ssh ${APPLICATION_HOST} sh -e <<'END'\n${install}\nEND`);
+
+    const state = async (): Promise<string[]> =>
+      (await machine.run('systemctl show kvorum-gateway -p ActiveState,Result,NRestarts,ExecMainStatus'))
+        .trim()
+        .split('\n')
+        .sort();
+    const cleanly = ['ExecMainStatus=0', 'NRestarts=0', 'Result=success'];
+    const count = (address: string): Promise<string> =>
+      machine.run(
+        `runuser -u nobody -- /opt/kvorum/libexec/node -e "${CLIENT}" ${address} ${operator.read('password').trim()}`,
+      );
+    expect(await state()).toEqual(['ActiveState=active', ...cleanly]);
+    expect(await count('6379')).toBe('+OK\r\n:1\r\n+OK\r\n');
+
+    await machine.run('systemctl stop kvorum-gateway');
+    expect(await state()).toEqual(['ActiveState=inactive', ...cleanly]);
+    const log = await machine.run('journalctl --sync; journalctl -u kvorum-gateway -o cat');
+    expect(log).toContain('"msg":"stopped"');
+    expect(log).not.toMatch(/"level":[4-6]0|Killing|left-over/);
+
+    const socket = '/run/kvorum-gateway/redis.sock';
+    await machine.run(`sed -i 's|^GATEWAY_OPTIONS=|&--socket ${socket}|' /etc/kvorum-gateway/gateway.env`);
+    await machine.reboot();
+    await expect.poll(state, PATIENTLY).toEqual(['ActiveState=active', ...cleanly]);
+    expect(await count(socket)).toBe('+OK\r\n:2\r\n+OK\r\n');
+    await operator.destroyMachine(APPLICATION_HOST);
   });
 
   test('leaves no release after a dry run, also after one that fails', async () => {
