@@ -139,7 +139,7 @@ async function expectUsable(groups: readonly Cluster[], disks: Disks, contents: 
   // A start, and a snapshot from the leader, each begin a segment before the old ones are removed.
   const deleted = await waitFor('space for a deletion', async () => {
     const reply = await call(first, 'DEL', DELETED);
-    return disks.isFull && String(reply).startsWith('-OOM ') ? null : reply;
+    return disks.isFull && typeof reply === 'string' && reply.startsWith('-OOM ') ? null : reply;
   });
   expect(deleted).toBe(1);
   for (const group of groups) await group.compareDigests();
