@@ -3,7 +3,8 @@
  *
  *   npm run test:differential -- --server PATH [--commands N] [--seed FIRST] [--groups a,b] [--protocol 2|3]
  *
- * With `--shards N`, kvorum is a proxy of that many shards: see `sharded.ts`.
+ * With `--shards N`, kvorum is a proxy of that many shards: see `sharded.ts`. With `--gateway`, the
+ * commands go through `kvorum gateway`.
  *
  * `--server` is the executable of Redis 8.6. Redis 8.8 and Valkey 9.1 are tested only with their groups in
  * `newer.ts`, and Redis 8.8 also with `numbers`.
@@ -15,6 +16,7 @@
 import { parseArgs } from 'node:util';
 import { SLOTS } from '../../src/store/slots/slot.ts';
 import { Cluster } from '../support/nodes/cluster.ts';
+import { GatewayProcess } from '../support/nodes/gateway.ts';
 import { Sharded } from '../support/nodes/sharded.ts';
 import { ConnectionLostError, elements, RespClient } from '../support/resp-client.ts';
 import { areEquivalent, CLOSED } from './compare.ts';
@@ -250,6 +252,7 @@ const { values } = parseArgs({
     protocol: { type: 'string', default: 'both' },
     differences: { type: 'string', default: '1' },
     shards: { type: 'string', default: '1' },
+    gateway: { type: 'boolean' },
     server: { type: 'string', default: 'redis-server' },
   },
 });
@@ -282,10 +285,11 @@ await using redis = await RedisServer.start(['--databases', '16', '--hz', '500']
 const cluster = isSharded
   ? await Sharded.start(Number(values.shards), 1, ['--fsync', 'never', '--proxy'])
   : await Cluster.start(1, ['--fsync', 'never']);
-const port = cluster.nodes[0]?.port ?? 0;
 let differences = 0;
 try {
   const owners = cluster instanceof Sharded ? await divideSlots(cluster) : null;
+  await using gateway = values.gateway ? await GatewayProcess.start(cluster.nodes.slice(0, 1)) : null;
+  const port = (gateway ?? cluster.nodes[0])?.port ?? 0;
   // Connects before any command runs, because commands may lock out new connections.
   const pairs = await Promise.all(
     protocols.map(async (protocol) => ({

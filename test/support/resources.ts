@@ -4,11 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Cluster as IoredisCluster, Redis, type RedisOptions } from 'ioredis';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
+import { BehindGateway } from './nodes/behind-gateway.ts';
 import { Cluster } from './nodes/cluster.ts';
 import { loginOf } from './nodes/credentials.ts';
 import { InstalledCluster } from './nodes/installed.ts';
 import { type Program, stopProcess } from './processes.ts';
 import { type Address, RespClient } from './resp-client.ts';
+
+const Installed = process.env['KVORUM_TEST_GATEWAY'] === '1' ? BehindGateway : InstalledCluster;
 
 /** Returns a cluster without nodes. All nodes that are added to it get these extra arguments. */
 export function emptyCluster(args: readonly string[] = []): Cluster {
@@ -29,7 +32,7 @@ export function suiteCluster(size: number, args?: readonly string[]): Cluster {
 
 /** Like {@link emptyCluster}, from the files of `kvorum init`. */
 export function emptyInstalled(args?: readonly string[], main?: string): InstalledCluster {
-  const cluster = new InstalledCluster(args, main);
+  const cluster = new Installed(args, main);
   onTestFinished(() => cluster.stop());
   return cluster;
 }
@@ -41,7 +44,7 @@ export function startInstalled(args?: readonly string[], main?: string): Promise
 
 /** Like {@link suiteCluster}, from the files of `kvorum init`. */
 export function suiteInstalled(args?: readonly string[], size: number = 3): InstalledCluster {
-  return shareInSuite(new InstalledCluster(args), size);
+  return shareInSuite(new Installed(args), size);
 }
 
 function shareInSuite<Shared extends Cluster>(cluster: Shared, size: number): Shared {

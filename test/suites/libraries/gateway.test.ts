@@ -1,32 +1,14 @@
 /**
- * Libraries with their default settings behind a gateway, while the leaders of the installed cluster fail.
+ * BullMQ with its default settings behind a gateway, while the leaders of the installed cluster fail.
  */
 import { Queue, QueueEvents, Worker } from 'bullmq';
 import { expect, test } from 'vitest';
-import { Program } from '../../support/processes.ts';
-import { stopAfterTest, suiteInstalled } from '../../support/resources.ts';
-import { hasPythonModule, PYTHON } from '../../support/tools.ts';
-import { call } from '../../support/resp-client.ts';
-import { retryTransient, until } from '../../support/wait.ts';
+import { suiteInstalled } from '../../support/resources.ts';
+import { until } from '../../support/wait.ts';
 
 const JOBS = 10_000;
 const SIGNALS = ['SIGKILL', 'SIGTERM', 'SIGKILL'] as const;
 const JOBS_MS_MAX = 300_000;
-
-const COUNTER = `
-import sys, redis
-client = redis.Redis(port=int(sys.argv[1]), password=sys.argv[2])
-connection = client.connection_pool.get_connection('PING')
-connection.connect()
-first = connection._sock
-client.connection_pool.release(connection)
-count = 0
-while not client.exists('stop'):
-    count += 2
-    assert client.pipeline().incr('count').incr('count').execute() == [count - 1, count]
-    print(count, flush=True)
-assert connection._sock is first
-`;
 
 const cluster = suiteInstalled();
 
@@ -66,18 +48,4 @@ test('BullMQ runs each job once', { timeout: 2 * JOBS_MS_MAX }, async () => {
     starts: 1,
   });
   expect(await gateway.metric('node_changes_total')).toBeGreaterThanOrEqual(SIGNALS.length);
-});
-
-test.runIf(hasPythonModule('redis'))('redis-py keeps its connection, and counts exactly', async () => {
-  await using gateway = await cluster.startGateway();
-  const { password } = cluster.credentials;
-  const counter = stopAfterTest(new Program(PYTHON, ['-c', COUNTER, String(gateway.port), password]));
-  for (const signal of SIGNALS) {
-    const { length } = counter.out;
-    await until('further counts', () => counter.out.length > length + 100 || counter.err !== '');
-    await cluster.restart(await cluster.leader(), signal);
-    await cluster.connected();
-  }
-  await retryTransient(async () => call(await cluster.leader(), 'SET', 'stop', '1'));
-  expect(await counter.ended).toMatchObject({ code: 0, err: '' });
 });

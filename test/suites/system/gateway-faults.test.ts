@@ -1,18 +1,40 @@
 /**
  * Clients of a gateway, with their default settings, while any node fails. `GATEWAY_FAULTS` sets how often.
  */
+import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { describe, expect, test } from 'vitest';
+import { type CrowdEvent, EVENTS } from '../../soak/applications/crowd/events.ts';
+import { Processes } from '../../support/faults/processes.ts';
 import { registerLog } from '../../support/node-logs.ts';
 import { Cluster, type NodeProcess } from '../../support/nodes/cluster.ts';
 import { GatewayProcess } from '../../support/nodes/gateway.ts';
-import { InstalledCluster } from '../../support/nodes/installed.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
+import { Program } from '../../support/processes.ts';
+import { hasPythonModule, PYTHON } from '../../support/tools.ts';
 import { until } from '../../support/wait.ts';
 
-const FAULTS = Number(process.env['GATEWAY_FAULTS'] ?? 9);
+const FAULTS = Number(process.env['GATEWAY_FAULTS'] ?? 12);
 const PAYLOAD = 'p'.repeat(10_000);
+
+/** Runs a transaction for each line of stdin. redis-py would replace a closed connection without a word. */
+const REDIS_PY = `
+import sys, redis
+client = redis.from_url(sys.argv[1])
+connection = client.connection_pool.get_connection('PING')
+first = connection._sock
+client.connection_pool.release(connection)
+for line in sys.stdin:
+    counts = client.pipeline().incr('python').incr('python').execute()
+    assert connection._sock is first, 'the connection was closed'
+    print(counts, flush=True)
+`;
+
+const KINDS: readonly Pick<CrowdEvent, 'begin' | 'end'>[] = [
+  { begin: ({ machines, node }) => machines.pause(node), end: ({ machines, node }) => machines.resume(node) },
+  ...['kill', 'restart', 'partition', 'power-loss', 'removal'].map((name) => EVENTS[name]!),
+];
 
 /** Each loop checks every reply, so a write that runs twice, or not at all, is a problem. */
 class Load {
@@ -80,6 +102,20 @@ class Load {
     );
     for (const queue of ['jobs1', 'jobs3']) this.#queue(shared, queue);
     await this.#subscribe(shared);
+    if (hasPythonModule('redis')) this.#redisPy();
+  }
+
+  #redisPy() {
+    const program = new Program(PYTHON, ['-c', REDIS_PY, this.#url]);
+    const lines = createInterface(program.child.stdout)[Symbol.asyncIterator]();
+    this.#closes.push(() => program.child.kill('SIGKILL'));
+    this.#loop(
+      async () => {
+        program.child.stdin.write('\n');
+        return (await lines.next()).value ?? (await program.ended).err;
+      },
+      (n) => `[${2 * n - 1}, ${2 * n}]`,
+    );
   }
 
   #queue(producer: Redis, queue: string) {
@@ -161,37 +197,34 @@ async function startLoad(nodes: readonly NodeProcess[], stack: AsyncDisposableSt
   return { gateway, load };
 }
 
-async function startShards(count: number, stack: AsyncDisposableStack) {
-  if (count === 1)
-    return { clusters: [stack.adopt(await new InstalledCluster().bootstrap(), (each) => each.stop())] };
-  const sharded = stack.adopt(await Sharded.start(count, 3), (each) => each.stop());
-  await sharded.rebalance();
-  return { clusters: [...sharded.shards.values()], sharded };
-}
-
-describe.each([1, 2])('with %i shards', (shards) => {
-  test('crashes, freezes and stops of any node are only a pause', {
-    timeout: 120_000 + 10_000 * FAULTS,
+describe.each([1, 2])('with %i installed shards', (shards) => {
+  test('faults of any node, and a rolling restart, are only a pause', {
+    timeout: 180_000 + 30_000 * FAULTS,
   }, async () => {
     await using stack = new AsyncDisposableStack();
-    const { clusters } = await startShards(shards, stack);
-    const { load } = await startLoad(clusters[0]!.nodes, stack);
-    for (let fault = 0; fault < FAULTS; fault++) {
-      const cluster = clusters[fault % shards]!;
-      const node = await (fault % 7 === 6 ? cluster.follower() : cluster.leader());
-      const signal = (['SIGKILL', 'SIGSTOP', 'SIGTERM'] as const)[fault % 3]!;
-      if (signal === 'SIGSTOP') node.process!.kill(signal);
-      else await cluster.kill(node, signal);
-      try {
-        await load.progress();
-      } finally {
-        if (signal === 'SIGSTOP') node.process!.kill('SIGCONT');
-        else await cluster.launch(node);
-      }
+    const options = { size: 3, clusters: shards, installed: true };
+    const machines = stack.adopt(await Processes.create(options), (each) => each.dispose());
+    await machines.bootstrap();
+    if (shards > 1) await machines.sharded.rebalance();
+    const { load } = await startLoad(machines.clusters[0]!.nodes, stack);
+    const endure = async (kind: (typeof KINDS)[number], cluster: Cluster, node: NodeProcess) => {
+      await kind.begin({ machines, cluster, node });
+      await load.progress();
+      await kind.end?.({ machines, cluster, node });
       await cluster.connected();
       await load.progress();
+    };
+    for (let fault = 0; fault < FAULTS; fault++) {
+      const cluster = machines.clusters[Math.floor(fault / KINDS.length) % shards]!;
+      const node = await (fault % 7 === 6 ? cluster.follower() : cluster.leader());
+      await endure(KINDS[fault % KINDS.length]!, cluster, node);
+      if (fault % 10 === 9) console.log(`${shards} shards: ${fault + 1} faults`);
     }
+    for (const cluster of machines.clusters)
+      for (const node of cluster.nodes) await endure(EVENTS['restart']!, cluster, node);
     await load.stop();
+    machines.checkNoExit();
+    for (const cluster of machines.clusters) await cluster.compareDigests();
   });
 });
 

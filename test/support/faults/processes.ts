@@ -20,7 +20,7 @@ const PRELOADS = { clock: './wrong-clock.ts', disk: './slow-disk.ts', trap: '../
 export interface ProcessOptions extends MachineOptions {
   /** Additional flags of all nodes. */
   readonly args?: readonly string[];
-  /** Runs the nodes from the files of `kvorum init`, which describe only one shard. */
+  /** Runs the nodes from the files of `kvorum init`. */
   readonly installed?: boolean;
   readonly login?: Sharded['login'];
   /** Omits the proxies, which saves CPU time but rules out network faults. */
@@ -54,9 +54,14 @@ export class Processes implements Machines {
   private constructor(options: ProcessOptions) {
     this.#options = options;
     this.#main = options.dist === undefined ? MAIN : join(options.dist, 'cli/main.js');
-    this.clusters = Array.from({ length: options.clusters ?? 1 }, () =>
-      options.installed === true ? new InstalledCluster(options.args, this.#main) : new Cluster(options.args),
-    );
+    const clusters: Cluster[] = [];
+    let first: InstalledCluster | undefined;
+    while (clusters.length < (options.clusters ?? 1)) {
+      const installed = options.installed ? new InstalledCluster(options.args, this.#main, first) : undefined;
+      first ??= installed;
+      clusters.push(installed ?? new Cluster(options.args));
+    }
+    this.clusters = clusters;
     this.sharded = new Sharded(...this.clusters);
     this.sharded.login = options.login ?? [];
   }

@@ -21,18 +21,21 @@ export const REDIRECTING: readonly string[] = ['--cluster-enabled', 'yes'];
 
 export class InstalledCluster extends Cluster {
   readonly #main: string;
+  readonly #firstShard: InstalledCluster | undefined;
 
   /**
    * `args` override the generated settings. `main` is the entry script that writes the files and runs them.
+   * A second shard gets its folders, and so its CA and secrets, from the output for `firstShard`.
    */
-  constructor(args?: readonly string[], main: string = MAIN) {
+  constructor(args?: readonly string[], main: string = MAIN, firstShard?: InstalledCluster) {
     super(args);
     this.#main = main;
+    this.#firstShard = firstShard;
   }
 
   /** Returns a path in the output of `kvorum init`. `folder` is a node's id or `operator`. */
   file(folder: string, name: string): string {
-    return join(this.root, 'cluster', folder, name);
+    return join((this.#firstShard ?? this).root, 'cluster', folder, name);
   }
 
   get credentials(): Credentials {
@@ -63,8 +66,8 @@ export class InstalledCluster extends Cluster {
   }
 
   /** Starts a gateway with the generated CA. */
-  startGateway(): Promise<GatewayProcess> {
-    return GatewayProcess.start(this.nodes, ['--tls-ca', this.file('operator', 'ca.crt')]);
+  startGateway(...args: readonly string[]): Promise<GatewayProcess> {
+    return GatewayProcess.start(this.nodes, ['--tls-ca', this.file('operator', 'ca.crt'), ...args]);
   }
 
   /** Also waits until every node is ready, as the load balancer does. */
@@ -77,7 +80,8 @@ export class InstalledCluster extends Cluster {
   override async addPeers(
     ...[size, reach, first = 1]: Parameters<Cluster['addPeers']>
   ): Promise<NodeProcess[]> {
-    await this.#init(...Array.from({ length: size }, (_, at) => `n${first + at}`));
+    const names = Array.from({ length: size }, (_, at) => `n${first + at}`);
+    await this.#init(...(this.#firstShard === undefined ? names : ['--add', ...names]));
     for (const node of await super.addPeers(size, reach, first)) mark(node.directory, 'new-cluster');
     return this.nodes;
   }
