@@ -1,11 +1,13 @@
 import { realpathSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { defineConfig, type TestProjectInlineConfiguration, type ViteUserConfig } from 'vitest/config';
+import { hideAws } from './test/support/no-aws.ts';
 
 type Project = NonNullable<TestProjectInlineConfiguration['test']>;
 
 // On macOS, the path has a symbolic link, which messages show resolved.
 process.env['TMPDIR'] = realpathSync(tmpdir());
+hideAws();
 
 /** More than the cores: many unit tests wait for a disk or a socket, and those of old data for elections. */
 const WORKERS = availableParallelism() + 2;

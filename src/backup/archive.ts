@@ -7,6 +7,7 @@
  *                       <time>-<first>-<last>.kvlog   committed entries               log-file.ts
  *                       <entry>-<position>-<index>.skip   a skipped request           catalogue.ts
  *                       <index>-<time>-<clock>.clock  a timestamp's real time         clock-readings.ts
+ *                       <name of an encrypted backup>.sha256   its checksum, as sha256sum prints it
  *                       writer.json                   the writing node and its progress
  * ```
  *
@@ -14,6 +15,7 @@
  * `writer.json` ever changes, and no data depends on it. `load.ts` turns files into a state, and `restore.ts`
  * turns a state into a data directory.
  */
+import { createHash, type Hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   Catalogue,
@@ -26,12 +28,15 @@ import {
   type Skip,
 } from './catalogue.ts';
 import { type ClockReading, isAhead, nameOfReading } from './clock-readings.ts';
+import { decrypted } from './encryption.ts';
 import { BackupError, ColdStorageError, NO_BACKUPS, OutageError } from './errors.ts';
-import { fieldsOf, FileCheck, isCount, type ByteStream } from './file.ts';
+import { fieldsOf, FileCheck, type Header, isCount, type ByteStream } from './file.ts';
+import { readAhead } from './read-ahead.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
 import type { BackupTarget } from './target.ts';
 
 export const WRITER_FILE = 'writer.json';
+const CHECKSUM_EXTENSION = '.sha256';
 const NOTE_BYTES_MAX = 128 * 1024;
 /** An unfinished file that has not changed for this long counts as abandoned by its writer. */
 const ABANDONED_MS = 3_600_000;
@@ -75,6 +80,22 @@ function impliedReadings(note: WriterStatus | null): string[] {
     : [];
 }
 
+/** The checksums within an encrypted backup can be checked only with its key. */
+function hasChecksumFile({ kind, encryptionTag }: ArchiveFile): boolean {
+  return kind === 'backup' && encryptionTag !== undefined;
+}
+
+function checksumLine(file: ArchiveFile, hash: Hash): string {
+  return `${hash.digest('hex')}  ${nameOf(file)}\n`;
+}
+
+async function* hashed(bytes: ByteStream, hash: Hash): AsyncGenerator<Uint8Array, void, void> {
+  for await (const piece of bytes) {
+    hash.update(piece);
+    yield piece;
+  }
+}
+
 export class Archive {
   readonly #target: BackupTarget;
   readonly #folder: string;
@@ -89,7 +110,19 @@ export class Archive {
   static async allIn(target: BackupTarget): Promise<Archive[]> {
     const names = await target.list('');
     const archives = names.filter((name) => CLUSTER_ID.test(name)).map((id) => new Archive(target, id));
-    if (names.some((name) => listedAs(name) !== null)) archives.push(new Archive(target, null));
+    const files = names.flatMap((name) => listedAs(name) ?? []);
+    if (files.length > 0) archives.push(new Archive(target, null));
+    const holdsDownloads = files.every(
+      ({ kind, encryptionTag }) => kind === 'backup' && encryptionTag === undefined,
+    );
+    // Up to release 0.11.0, the name of a downloaded backup lacks its shard.
+    const shards = new Set<string | undefined>();
+    for (const file of holdsDownloads && files.length > 1 && !names.includes(WRITER_FILE) ? files : [])
+      shards.add((await new Archive(target, null).headerOf(file)).shard?.name);
+    if (shards.size > 1 || (archives.length === 0 && names.some((name) => /\.backup(?:\.age)?$/.test(name))))
+      throw new BackupError(
+        `${target.pathOf('')}: ${NO_BACKUPS}, only separate files, each with its own point in time; specify one of them. To restore several shards together, use the output of kvorum backup, or the --backup-to location`,
+      );
     if (archives.length > 0) return archives;
     throw new BackupError(
       `${target.pathOf('')}: ${NO_BACKUPS}; specify the --backup-to location of a node. Only verify and restore also take the output of kvorum backup, or a snapshot file`,
@@ -105,12 +138,17 @@ export class Archive {
     if (this.#folder !== '') return this.#folder.slice(0, -1);
     const backup = (await this.catalogue()).backups.at(-1);
     if (backup === undefined) throw this.noBackupError();
-    const check = new FileCheck(this.pathOf(backup), 'backup');
-    for await (const piece of await this.read(backup)) {
+    return (await this.headerOf(backup)).clusterId;
+  }
+
+  /** Reads only the start of the file. */
+  async headerOf(file: ArchiveFile): Promise<Header> {
+    const check = new FileCheck(this.pathOf(file), file.kind);
+    for await (const piece of decrypted(check.name, await this.read(file))) {
       check.push(piece);
       if (check.header !== null) break;
     }
-    return (check.header ?? check.finish()).clusterId;
+    return check.header ?? check.finish();
   }
 
   noBackupError(): BackupError {
@@ -133,8 +171,17 @@ export class Archive {
     return pieces;
   }
 
-  write(file: ArchiveFile, bytes: ByteStream): Promise<void> {
-    return this.#target.write(this.#folder + nameOf(file), bytes);
+  /** Yields the files with their bytes, and fetches the next ones meanwhile. */
+  readAll(files: readonly ArchiveFile[]): AsyncGenerator<[ArchiveFile, ByteStream], void, void> {
+    return readAhead(files, (file) => this.read(file), this.#target.parallelReads);
+  }
+
+  async write(file: ArchiveFile, bytes: ByteStream): Promise<void> {
+    const name = this.#folder + nameOf(file);
+    if (!hasChecksumFile(file)) return this.#target.write(name, bytes);
+    const hash = createHash('sha256');
+    await this.#target.write(name, hashed(bytes, hash));
+    await this.#target.write(name + CHECKSUM_EXTENSION, [Buffer.from(checksumLine(file, hash))]);
   }
 
   writeReading(reading: ClockReading): Promise<void> {
@@ -156,8 +203,10 @@ export class Archive {
     await this.tidy();
   }
 
-  remove(file: ArchiveFile): Promise<void> {
-    return this.#target.remove(this.#folder + nameOf(file));
+  async remove(file: ArchiveFile): Promise<void> {
+    const name = this.#folder + nameOf(file);
+    if (hasChecksumFile(file)) await this.#target.remove(name + CHECKSUM_EXTENSION);
+    await this.#target.remove(name);
   }
 
   /** Removes the unfinished files that killed writers have left. */
@@ -165,10 +214,17 @@ export class Archive {
     return this.#target.tidy(this.#folder, idleMs, (name) => name === WRITER_FILE || isCatalogued(name));
   }
 
-  /** Whether a file can be read to its end, with the right checksums. */
+  /** Whether a backup can be read to its end, with the right checksums. Needs no key. */
   async isIntact(file: ArchiveFile): Promise<boolean> {
     const check = new FileCheck(this.pathOf(file), file.kind);
     try {
+      if (hasChecksumFile(file)) {
+        const hash = createHash('sha256');
+        for await (const piece of await this.read(file)) hash.update(piece);
+        // Its writer may have been killed just before it wrote the checksum.
+        const line = await this.#readSmall(nameOf(file) + CHECKSUM_EXTENSION);
+        return line === null || line.toString() === checksumLine(file, hash);
+      }
       for await (const piece of await this.read(file)) check.push(piece);
       return check.finish().last === file.last;
     } catch (error) {
@@ -177,17 +233,25 @@ export class Archive {
     }
   }
 
-  /** Reads `writer.json`. Returns `null` if it is missing, corrupt or in cold storage. */
-  async readWriterStatus(): Promise<WriterStatus | null> {
-    const pieces = await this.#target.read(this.#folder + WRITER_FILE).catch((error: unknown) => {
+  /** Resolves to `null` if the file is missing, too large or in cold storage. */
+  async #readSmall(name: string): Promise<Buffer | null> {
+    const pieces = await this.#target.read(this.#folder + name).catch((error: unknown) => {
       if (error instanceof ColdStorageError) return null;
       throw error;
     });
-    let json = Buffer.alloc(0);
-    for await (const piece of pieces ?? []) {
-      json = Buffer.concat([json, piece]);
-      if (json.length > NOTE_BYTES_MAX) return null;
+    if (pieces === null) return null;
+    let bytes = Buffer.alloc(0);
+    for await (const piece of pieces) {
+      bytes = Buffer.concat([bytes, piece]);
+      if (bytes.length > NOTE_BYTES_MAX) return null;
     }
+    return bytes;
+  }
+
+  /** Reads `writer.json`. Returns `null` if it is missing, corrupt or in cold storage. */
+  async readWriterStatus(): Promise<WriterStatus | null> {
+    const json = await this.#readSmall(WRITER_FILE);
+    if (json === null) return null;
     const { node, writtenAt, everyMs, backupTime, last, time, ...optional } = fieldsOf(json);
     const { completeUntil, removedBackupTime, othersTime, shard } = optional;
     const part = partIn(shard);

@@ -30,11 +30,13 @@ export class ArchivedState {
     this.#fit = new FitCheck(store.bytes);
   }
 
-  /** Returns the entries of a log file that are not applied yet; `null` for one without writes. */
-  async read(log: ArchiveFile): Promise<(Buffer | null)[]> {
-    const { header, batches } = await readEntries(this.#archive.pathOf(log), await this.#archive.read(log));
-    this.#checkHeader(log, header);
-    return batches.slice(this.store.appliedIndex + 1 - log.first);
+  /** Yields each log file with its entries that are not applied yet; `null` for one without writes. */
+  async *read(logs: readonly ArchiveFile[]): AsyncGenerator<[ArchiveFile, (Buffer | null)[]], void, void> {
+    for await (const [log, bytes] of this.#archive.readAll(logs)) {
+      const { header, batches } = await readEntries(this.#archive.pathOf(log), bytes);
+      this.#checkHeader(log, header);
+      yield [log, batches.slice(this.store.appliedIndex + 1 - log.first)];
+    }
   }
 
   /** Applies the next entry, without the requests that an operator has skipped. */
@@ -59,7 +61,10 @@ export class ArchivedState {
   }
 
   #checkHeader(listed: ArchiveFile, found: Header): void {
-    if (found.clusterId === this.clusterId && nameOf(found) === nameOf({ ...listed, hasOldName: false }))
+    if (
+      found.clusterId === this.clusterId &&
+      nameOf(found) === nameOf({ ...listed, hasOldName: false, encryptionTag: undefined })
+    )
       return;
     throw new BackupError(
       `${this.#archive.pathOf(listed)}: contains ${nameOf(found)} of the cluster ${found.clusterId}, which does not match its location; move it out of the archive`,

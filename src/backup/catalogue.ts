@@ -9,9 +9,15 @@ import { type ClockReading, credible, isAhead, readingNamed } from './clock-read
 import type { Header } from './file.ts';
 
 /** The header fields that are encoded in the name of a file. */
-export type ArchiveFile = Omit<Header, 'clusterId' | 'shard' | 'clock'> & {
+export type ArchiveFile = Omit<Header, 'clusterId' | 'shard' | 'clock' | 'isEnvelope'> & {
   /** Whether a log file has the name that releases up to 0.10 know. */
   readonly hasOldName?: boolean;
+  /**
+   * Set if the file is encrypted. It lets a node without the key see whether a backup has the current
+   * recipients, and whether a log file ends with the same entries as the node's log. Empty in a file that
+   * another program has encrypted.
+   */
+  readonly encryptionTag?: string | undefined;
 };
 
 /** A guarantee that every write before the timestamp `time` is among the entries up to `last`. */
@@ -26,7 +32,8 @@ export interface Chain extends Mark {
   readonly logs: readonly ArchiveFile[];
 }
 
-const NAME = /^(\d{4}-\d\d-\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(?:(\d{1,16})-)?(\d{1,16})(\.[a-z]+)$/;
+const NAME =
+  /^(\d{4}-\d\d-\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(?:(\d{1,16})-)?(\d{1,16})(\.[a-z]+)(?:(?:\.([0-9a-f]{8}))?(\.age))?$/;
 
 /** A skipped request. `index`: the index of the skip record, which comes later in the log. */
 export type Skip = RequestId & { readonly index: number };
@@ -48,16 +55,17 @@ function skipNamed(name: string): Skip | null {
     : { entry: Number(entry), position: Number(position), index: Number(index) };
 }
 
-/** `2026-03-01T120000.000Z-4711.backup`, `2026-03-01T120010.000Z-4712-4800.kvlog` */
-export function nameOf({ kind, first, last, time, hasOldName }: ArchiveFile): string {
+/** `2026-03-01T120000.000Z-4711.backup`, `2026-03-01T120010.000Z-4712-4800.kvlog.1f0c9a2e.age` */
+export function nameOf({ kind, first, last, time, hasOldName, encryptionTag: tag }: ArchiveFile): string {
   const start = timeText(time).replaceAll(':', '');
-  if (kind === 'backup') return `${start}-${last}.backup`;
-  return `${start}-${first}-${last}${hasOldName === true ? OLD_SEGMENT_EXTENSION : SEGMENT_EXTENSION}`;
+  const end = tag === undefined ? '' : `${tag && `.${tag}`}.age`;
+  if (kind === 'backup') return `${start}-${last}.backup${end}`;
+  return `${start}-${first}-${last}${hasOldName === true ? OLD_SEGMENT_EXTENSION : SEGMENT_EXTENSION}${end}`;
 }
 
 /** Parses a file name. Returns `null` unless it is the name of a backup or log file. */
 export function listedAs(name: string): ArchiveFile | null {
-  const [, hour, minute, second, first, last, extension] = NAME.exec(name) ?? [];
+  const [, hour, minute, second, first, last, extension, tag = '', age] = NAME.exec(name) ?? [];
   const time = Date.parse(`${hour}:${minute}:${second}`);
   if (Number.isNaN(time)) return null;
   const listed: ArchiveFile = {
@@ -66,6 +74,7 @@ export function listedAs(name: string): ArchiveFile | null {
     last: Number(last),
     time,
     ...(extension === OLD_SEGMENT_EXTENSION && { hasOldName: true }),
+    ...(age !== undefined && { encryptionTag: tag }),
   };
   return nameOf(listed) === name ? listed : null;
 }

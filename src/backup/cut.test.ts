@@ -1,5 +1,6 @@
 /** Restores backups and archives of three shards, and compares them with what the shards held. */
 import { copyFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { temporaryDirectory } from '../../test/support/temporary.ts';
@@ -7,6 +8,8 @@ import { FORMAT_MAX, FORMAT_OF } from '../store/entry-format.ts';
 import { keySlot } from '../store/slots/slot.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { call, Harness, Recorder, type Reply } from '../store/testing/harness.ts';
+import { nameOf } from './catalogue.ts';
+import { encodeFile } from './file.ts';
 import { merge } from './merge.ts';
 import { loadAll, NAMES, type Saved, TestShards, withCut, writeBackup } from './testing/shards.ts';
 
@@ -220,3 +223,16 @@ test('a merge keeps values, versions, leases, locks, sessions, scripts and users
   expect(merged.run('exists', `${inSecond}leased`)).toBe(0);
   expect(merged.run('kvorum.lock', `${inThird}lock`, waiter!)).toBeGreaterThan(s3.store.writeNumber);
 });
+
+test.each(['', 'shard-'])(
+  'downloads of single shards, named %j and a time, are not restored together',
+  async (prefix) => {
+    const [shards, directory] = [filled(), temporaryDirectory()];
+    for (const [at, name] of NAMES.entries()) {
+      const { header, blocks } = shards.save(name);
+      const dated = { ...header, time: header.time + at };
+      await writeFile(join(directory, prefix + nameOf(dated)), encodeFile(dated, blocks));
+    }
+    await expect(withCut(directory, null, merge)).rejects.toThrow('only separate files');
+  },
+);

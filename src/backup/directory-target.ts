@@ -12,6 +12,7 @@ const OLD_PARTIAL_NAME = /^(.+)\.[0-9a-f]{8}\.part$/;
 
 export class DirectoryTarget implements BackupTarget {
   readonly overwriteIntervalMs: number = 0;
+  readonly parallelReads: number = 8;
   readonly #root: string;
 
   constructor(root: string) {

@@ -45,6 +45,11 @@ export interface Header {
   readonly clock?: number;
   /** Which shard the file holds. Set only in a backup of one shard among several. */
   readonly shard?: ShardPart | undefined;
+  /**
+   * Whether the blocks are an encrypted backup. A download travels like that, so that a command without the
+   * key learns its header, and that it is complete. It is never stored so.
+   */
+  readonly isEnvelope?: true;
 }
 
 export async function* encodeFile(header: Header, content: ByteStream): AsyncGenerator<Buffer, void, void> {
@@ -105,6 +110,16 @@ export class FileCheck {
     return blocks;
   }
 
+  expand(block: Buffer): Buffer {
+    try {
+      return zstdDecompressSync(block, ZSTD_READ);
+    } catch (error) {
+      throw new BackupError(
+        `${this.name}: a block can't be decompressed (${messageOf(error)}); use another backup`,
+      );
+    }
+  }
+
   /** Call after the last byte. Returns the header. */
   finish(): Header {
     if (this.#ended && this.#header !== null) return this.#header;
@@ -141,7 +156,7 @@ export class FileCheck {
   }
 
   #headerOf(body: Buffer): Header {
-    const { kind, clusterId, first, last, time, clock, shard } = fieldsOf(body);
+    const { kind, clusterId, first, last, time, clock, shard, isEnvelope } = fieldsOf(body);
     const part = partIn(shard);
     if (typeof clusterId !== 'string' || !isCount(first) || !isCount(last) || !isCount(time))
       throw this.#corrupt('invalid header');
@@ -154,6 +169,7 @@ export class FileCheck {
         time,
         ...(isCount(clock) && { clock }),
         ...(part && { shard: part }),
+        ...(isEnvelope === true && { isEnvelope }),
       };
     throw new BackupError(
       `${this.name}: is a ${String(kind)}, not a ${this.#kind}; specify the --backup-to location of a node, with all file names unchanged`,
@@ -169,16 +185,7 @@ export class FileCheck {
 
 /** Yields the content of a file, block by block. The content is valid only once the iteration has ended. */
 export async function* decodeFile(check: FileCheck, file: ByteStream): AsyncGenerator<Buffer, void, void> {
-  const expand = (block: Buffer): Buffer => {
-    try {
-      return zstdDecompressSync(block, ZSTD_READ);
-    } catch (error) {
-      throw new BackupError(
-        `${check.name}: a block can't be decompressed (${messageOf(error)}); use another backup`,
-      );
-    }
-  };
-  for await (const piece of file) for (const block of check.push(piece)) yield expand(block);
+  for await (const piece of file) for (const block of check.push(piece)) yield check.expand(block);
   check.finish();
 }
 
@@ -211,6 +218,7 @@ function remedyFor(start: string): string {
   if (start.startsWith('\xff\xfe'))
     return 'a shell has saved it as UTF-16 text: take the backup again, and pass a file name instead of redirecting with >';
   if (start.startsWith('\x1f\x8b')) return 'unpack it with gunzip first';
+  if (start.startsWith('-----BEGI')) return 'if age has encrypted it with --armor, pipe it through age -d';
   if (start.startsWith('{"error"'))
     return 'it contains an error response from a node: open it to see the error';
   if (start.startsWith('KVSNAP')) return 'a .snap file must be passed by its local path';

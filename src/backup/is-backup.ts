@@ -1,8 +1,6 @@
 /** Tells backups from the other files and directories that `kvorum import` reads. */
-import { createReadStream } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
-import { buffer } from 'node:stream/consumers';
-import { BACKUP_MAGIC } from '../wal/snapshot-file.ts';
+import { isOutputOf } from '../files/replaceable.ts';
 import { CLUSTER_ID } from './archive.ts';
 import { listedAs } from './catalogue.ts';
 import { isTarget, isUrl } from './location.ts';
@@ -15,9 +13,5 @@ export async function isBackup(source: string): Promise<boolean> {
     return (await readdir(source)).some(
       (name) => name === SHARDS_FILE || CLUSTER_ID.test(name) || listedAs(name) !== null,
     );
-  if (!found.isFile()) return false;
-  return (
-    (await buffer(createReadStream(source, { end: BACKUP_MAGIC.length - 1 }))).toString('latin1') ===
-    BACKUP_MAGIC
-  );
+  return found.isFile() && isOutputOf(source, 'backup');
 }

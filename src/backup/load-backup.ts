@@ -5,6 +5,7 @@ import { UnknownWriteError } from '../store/apply-batch.ts';
 import { FormatError } from '../store/base/bytes.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { CorruptError } from '../wal/errors.ts';
+import { decrypted } from './encryption.ts';
 import { BackupError } from './errors.ts';
 import { type ByteStream, decodeFile, FileCheck, type Header } from './file.ts';
 
@@ -18,7 +19,9 @@ export async function loadBackup(name: string, file: ByteStream): Promise<Loaded
   const decoder = store.beginRestore();
   const fit = new FitCheck(0);
   const check = new FileCheck(name, 'backup');
-  await loadSnapshot(decoder, decodeFile(check, file), () => checkMemory(fit, name, decoder));
+  await loadSnapshot(decoder, decodeFile(check, decrypted(name, file)), () =>
+    checkMemory(fit, name, decoder),
+  );
   const header = check.finish();
   return { ...header, store, completeUntil: header.clock ?? header.time };
 }

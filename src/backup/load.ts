@@ -16,9 +16,10 @@ import { BackupError } from './errors.ts';
 import { isUrl, openTarget } from './location.ts';
 import { loadBackup, withContext } from './load-backup.ts';
 import { SHARDS_FILE } from './shard-part.ts';
-import type { Environment, BackupTarget } from './target.ts';
+import type { BackupTarget } from './target.ts';
 import type { TimestampLimit } from './timestamp-limit.ts';
 
+const BACKUP_FILE_NAME = /\.(?:backup|age)$/;
 const READ_OPTIONS = { highWaterMark: 2 ** 20 };
 
 export const CHOOSE_SHARDS =
@@ -47,14 +48,16 @@ export interface Loaded {
  * `source`: `-`, a backup file, a `.snap` file, or a backup target. `until`: Unix time in ms; `null` for the
  * latest. Rejects with a {@link BackupError} or a system error.
  */
-export async function load(source: string, until: number | null, environment: Environment): Promise<Loaded> {
-  if (!(await isFile(source))) return loadNewest([source], until, environment);
+export async function load(source: string, until: number | null): Promise<Loaded> {
+  if (!(await isFile(source))) return loadNewest([source], until);
   rejectUntil(source, until);
-  return withContext(source, loadFile(source, environment));
+  return withContext(source, loadFile(source));
 }
 
 export async function isFile(source: string): Promise<boolean> {
-  return source === '-' || (isUrl(source) ? source.endsWith('.backup') : !(await stat(source)).isDirectory());
+  return (
+    source === '-' || (isUrl(source) ? BACKUP_FILE_NAME.test(source) : !(await stat(source)).isDirectory())
+  );
 }
 
 /** Throws if a point in time was requested, because `source` is not an archive. */
@@ -66,20 +69,16 @@ export function rejectUntil(source: string, until: number | null): void {
 }
 
 /** Opens a target, runs `use`, and closes the target. */
-export async function withTarget<T>(
-  location: string,
-  environment: Environment,
-  use: (target: BackupTarget) => Promise<T>,
-): Promise<T> {
-  const target = await openTarget(location, environment);
+export async function withTarget<T>(location: string, use: (target: BackupTarget) => Promise<T>): Promise<T> {
+  const target = await openTarget(location);
   return use(target).finally(() => target.close());
 }
 
-async function loadFile(source: string, environment: Environment): Promise<Loaded> {
+async function loadFile(source: string): Promise<Loaded> {
   if (source === '-') return loadBackup('the standard input', process.stdin);
   if (isUrl(source)) {
     const at = source.lastIndexOf('/');
-    return withTarget(source.slice(0, at), environment, (target) => loadFrom(target, source.slice(at + 1)));
+    return withTarget(source.slice(0, at), (target) => loadFrom(target, source.slice(at + 1)));
   }
   if (!(await isSnapshot(source))) return loadBackup(source, createReadStream(source, READ_OPTIONS));
   const store = new StateMachine();
@@ -119,12 +118,11 @@ export async function openArchives(
 /** Runs `use` with all archives in some `--backup-to` locations. */
 export async function withArchives<T>(
   locations: readonly string[],
-  environment: Environment,
   use: (archives: readonly Archive[]) => Promise<T>,
 ): Promise<T> {
   for (const location of locations) if (await isFile(location)) throw notCombinable(location);
   using resources = new DisposableStack();
-  return await use(await openArchives(locations, (each) => openTarget(each, environment), resources));
+  return await use(await openArchives(locations, (each) => openTarget(each), resources));
 }
 
 export function notCombinable(path: string): BackupError {
@@ -134,12 +132,8 @@ export function notCombinable(path: string): BackupError {
 }
 
 /** Like {@link load}, from the newest archive of one cluster or shard in these locations. */
-export function loadNewest(
-  locations: readonly string[],
-  until: number | null,
-  environment: Environment,
-): Promise<Loaded> {
-  return withArchives(locations, environment, async (archives) => {
+export function loadNewest(locations: readonly string[], until: number | null): Promise<Loaded> {
+  return withArchives(locations, async (archives) => {
     if (archives.length === 1 && archives[0] !== undefined) return loadArchive(archives[0], until);
     const clusters = await newestCopies(archives, until);
     const chosen = clusterAt(clusters, until);
@@ -212,8 +206,8 @@ async function loadChain(
   const state = await ArchivedState.load(archive, chain.backup);
   const { store, clusterId } = state;
   if (limit?.isExceededBy(store) === true) return loadChain(archive, until, limit, chain.backup.time - 1);
-  for (const log of chain.logs) {
-    replay(state, await state.read(log), until ?? Infinity, catalogue.skips, limit);
+  for await (const [log, batches] of state.read(chain.logs)) {
+    replay(state, batches, until ?? Infinity, catalogue.skips, limit);
     state.checkMemory();
     // A file's timestamp can be later than the log times in the next file.
     const isPast = catalogue.readings.length === 0 && log.time > (until ?? Infinity);

@@ -8,6 +8,7 @@
 import { type Entry, EntryType } from '../raft/types.ts';
 import { timeOfBatch } from '../store/encoding/batch.ts';
 import { Chunks } from '../store/encoding/chunks.ts';
+import { decrypted } from './encryption.ts';
 import { decodeFile, type Header, type ByteStream, FileCheck } from './file.ts';
 
 const LENGTH_BYTES = 4;
@@ -41,7 +42,7 @@ export async function readEntries(
   const input = new Chunks();
   const batches: (Buffer | null)[] = [];
   const check = new FileCheck(name, 'log');
-  for await (const block of decodeFile(check, file)) {
+  for await (const block of decodeFile(check, decrypted(name, file))) {
     input.push(block);
     while (input.length >= LENGTH_BYTES) {
       const length = input.peek(LENGTH_BYTES).readUInt32LE();

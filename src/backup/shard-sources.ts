@@ -24,7 +24,7 @@ import {
 } from './load.ts';
 import { openTarget } from './location.ts';
 import { SHARDS_FILE } from './shard-part.ts';
-import type { BackupTarget, Environment } from './target.ts';
+import type { BackupTarget } from './target.ts';
 import { TimestampLimit } from './timestamp-limit.ts';
 
 type Locations = readonly [string, ...string[]];
@@ -46,10 +46,9 @@ export interface ShardSources {
 }
 
 /** Whether the sources hold the backups of more than one shard. */
-export async function holdsShards(locations: Locations, environment: Environment): Promise<boolean> {
-  if (!(await isArchive(locations[0], environment)))
-    return locations.length > 1 || !(await isFile(locations[0]));
-  return withArchives(locations, environment, async (archives) => {
+export async function holdsShards(locations: Locations): Promise<boolean> {
+  if (!(await isArchive(locations[0]))) return locations.length > 1 || !(await isFile(locations[0]));
+  return withArchives(locations, async (archives) => {
     const statuses = await Promise.all(archives.map((archive) => archive.readWriterStatus()));
     return new Set(statuses.map((status) => status?.shard?.name)).size > 1;
   });
@@ -59,13 +58,9 @@ export async function holdsShards(locations: Locations, environment: Environment
  * Returns the sources of each cluster that can restore `until`, beginning with its first shard. That shard's
  * state decides later which of the other folders belong to it.
  */
-export async function sourcesByCluster(
-  locations: Locations,
-  until: number | null,
-  environment: Environment,
-): Promise<Locations[]> {
-  if (!(await isArchive(locations[0], environment))) return [locations];
-  return withArchives(locations, environment, async (archives) => {
+export async function sourcesByCluster(locations: Locations, until: number | null): Promise<Locations[]> {
+  if (!(await isArchive(locations[0]))) return [locations];
+  return withArchives(locations, async (archives) => {
     if (archives.length === 1) return [locations];
     const copies = await newestCopies(archives, until);
     const firsts = copies.filter((copy) => isFirstShard(copy) && isCandidate(copy, until));
@@ -77,9 +72,9 @@ export async function sourcesByCluster(
   });
 }
 
-async function isArchive(source: string, environment: Environment): Promise<boolean> {
+async function isArchive(source: string): Promise<boolean> {
   if (await isFile(source)) return false;
-  return withTarget(source, environment, async (target) => !(await target.list('')).includes(SHARDS_FILE));
+  return withTarget(source, async (target) => !(await target.list('')).includes(SHARDS_FILE));
 }
 
 /**
@@ -89,14 +84,13 @@ async function isArchive(source: string, environment: Environment): Promise<bool
 export async function withShardSources<T>(
   locations: readonly string[],
   until: number | null,
-  environment: Environment,
   use: (sources: ShardSources) => Promise<T>,
 ): Promise<T> {
   const targets: BackupTarget[] = [];
   const find = async (): Promise<ShardSources> => {
     const found: Archive[] = [];
     for (const path of locations) {
-      const target = (await isFile(path)) ? null : await openTarget(path, environment);
+      const target = (await isFile(path)) ? null : await openTarget(path);
       if (target !== null) targets.push(target);
       if (target !== null && !(await target.list('')).includes(SHARDS_FILE)) {
         found.push(...(await Archive.allIn(target)));
@@ -106,7 +100,7 @@ export async function withShardSources<T>(
       rejectUntil(path, until);
       if (target !== null) return { shards: await filesIn(target), until, skipped: [] };
       // A pipe can be read only once.
-      const loaded = await load(path, until, environment);
+      const loaded = await load(path, until);
       return { shards: [{ path, load: () => Promise.resolve(loaded) }], until, skipped: [] };
     }
     const copies = await newestCopies(found, until);

@@ -5,6 +5,8 @@ import type { ByteStream } from './file.ts';
 export interface BackupTarget {
   /** The shortest time between two writes of the same name. */
   readonly overwriteIntervalMs: number;
+  /** How many files are worth reading at once. */
+  readonly parallelReads: number;
   /** Returns the full name of a file, as an operator writes it. */
   pathOf(name: string): string;
   /** Returns the names of the files and folders in a folder, which is `''` or ends with `/`. */
@@ -27,8 +29,6 @@ export interface BackupTarget {
   /** Aborts all requests and closes all connections. */
   close(): void;
 }
-
-export type Environment = Readonly<Record<string, string | undefined>>;
 
 export function isFolder(name: string): boolean {
   return name === '' || name.endsWith('/');

@@ -13,6 +13,7 @@ import { DOCTOR_PATH, type Examination } from '../server/http/doctor-route.ts';
 import { hostOf, type HostPort, isLoopback } from '../server/addresses.ts';
 import { nameOf } from '../resp-client/address.ts';
 import { problemsOf } from './alarms.ts';
+import { examineBackupKey } from './backup/key-check.ts';
 import { askNode, type ClusterTarget, NodeFailure } from './target/http.ts';
 import { columns } from './columns.ts';
 import { exit } from './exit.ts';
@@ -58,11 +59,12 @@ export async function doctorOfMachine(config: Config, json: boolean): Promise<vo
   exit(Number(process.exitCode));
 }
 
-/** `only`: the name of the one shard to examine. */
+/** `only`: the name of the one shard to examine. `keyFiles`: see `--backup-key`. */
 export async function doctorOfCluster(
   { urls, secret }: ClusterTarget,
   json: boolean,
   only?: string,
+  keyFiles: readonly string[] = [],
 ): Promise<void> {
   const cluster = await queryCluster(urls, only);
   if (cluster === null) {
@@ -75,7 +77,7 @@ export async function doctorOfCluster(
     const members: Examined[] = [];
     // One node at a time, so that the disk probes leave a majority of the disks free for the Raft log. Shards
     // may share their machines.
-    for (const report of nodes) members.push(inShard(await examine(report, secret), name));
+    for (const report of nodes) members.push(inShard(await examine(report, secret, keyFiles), name));
     const ofShard = [
       ...members.flatMap(({ report, findings }) => about(report.id, findings)),
       ...about('all', judgeCluster(members)),
@@ -98,7 +100,11 @@ export async function doctorOfCluster(
   );
 }
 
-async function examine(report: NodeReport, secret: string | null): Promise<Examined> {
+async function examine(
+  report: NodeReport,
+  secret: string | null,
+  keyFiles: readonly string[],
+): Promise<Examined> {
   const skipped = (why: string, remedy: string): Examined => ({
     report,
     examination: null,
@@ -124,6 +130,8 @@ async function examine(report: NodeReport, secret: string | null): Promise<Exami
     judgeClock(report.status.clockOffsetMs, examination.now - Date.now()),
   ];
   if (report.client !== null) findings.push(await examineAddress(report.client, report.url, examination));
+  if (report.status.backup?.writer === report.id)
+    findings.push(...(await examineBackupKey(report.url, request.headers, keyFiles)));
   return { report, examination, findings };
 }
 

@@ -23,10 +23,13 @@ export function optionOf(
     ...(fallback === undefined ? [] : [`default: ${fallback}`]),
   ];
   const flags = argument === null ? `--${flag}` : `--${flag} ${argument}`;
-  return new Option(
+  const option = new Option(
     flags,
     notes.length === 0 ? description : `${description} (${notes.join(', ').replaceAll('`', '')})`,
   );
+  return setting.repeats
+    ? option.argParser((text, earlier?: string) => (earlier === undefined ? text : `${earlier},${text}`))
+    : option;
 }
 
 /** Maps commander's option names (the flag in camel case) to the names in the table of settings. */

@@ -17,7 +17,7 @@ import { readConfig, withVariables } from '../server/config/read.ts';
 import type { DevFlags } from './dev/dev.ts';
 import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
-import { memoryOption } from './backup/source.ts';
+import { backupKeyOption, type KeyFlags, keyFilesOf, memoryOption } from './backup/source.ts';
 import { CliError, NoResponse } from '../common/cli-error.ts';
 import { withDefaultFlags } from './builtin-cache.ts';
 import { addExamples, addSettings, firstSentenceOf } from './help.ts';
@@ -239,12 +239,18 @@ function doctorCommand(): Command {
       ).conflicts(['url', 'shard']),
     )
     .addOption(shardOption())
+    .addOption(backupKeyOption())
     .addOption(jsonOption())
-    .action(async (options: ShardOptions & { dataDir?: string; config?: string }) => {
+    .action(async (options: ShardOptions & KeyFlags & { dataDir?: string; config?: string }) => {
       const { doctorOfCluster, doctorOfMachine } = await import('./doctor.ts');
       const { dataDir, config, json = false } = options;
       if (dataDir === undefined && config === undefined)
-        return doctorOfCluster(await clusterTargetOf(options, READ_ONLY), json, options.shard);
+        return doctorOfCluster(
+          await clusterTargetOf(options, READ_ONLY),
+          json,
+          options.shard,
+          keyFilesOf(options),
+        );
       const file = config === undefined ? undefined : readConfigFile(config);
       await doctorOfMachine(readConfig(dataDir === undefined ? {} : { dataDir }, process.env, file), json);
     });
@@ -457,6 +463,7 @@ function importCommand(prepare: PrepareProcess): Command {
         'replace',
       ),
     )
+    .addOption(backupKeyOption())
     .addOption(memoryOption())
     .option(
       '--encoding <name>',

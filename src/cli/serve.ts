@@ -23,7 +23,7 @@ import { rejectRedisData } from './redis-data.ts';
 import { acceptFile } from './serve-file.ts';
 import { stopSignal } from './stop-signal.ts';
 import { notifySystemd } from './systemd.ts';
-import { CONFIG_VARIABLE, URL_VARIABLE } from './target/defaults.ts';
+import { BACKUP_KEY_VARIABLE, CONFIG_VARIABLE, URL_VARIABLE } from './target/defaults.ts';
 import { createTemporaryDirectory } from './temporary-directory.ts';
 import { noteError } from './visible.ts';
 
@@ -98,7 +98,7 @@ function reviewed(config: NodeConfig, file: ConfigFile | undefined, log: Logger)
   rejectRedisData(config.dataDir, file);
   const declarations = file && acceptFile(file, config, log);
   // The other subcommands read these variables.
-  const variables = { ...process.env, [URL_VARIABLE]: '', [CONFIG_VARIABLE]: '' };
+  const variables = { ...process.env, [URL_VARIABLE]: '', [CONFIG_VARIABLE]: '', [BACKUP_KEY_VARIABLE]: '' };
   for (const warning of unknownVariables(variables)) log.warn(warning);
   for (const warning of warningsOf(config)) log.warn(withVariables(warning));
   return { ...config, file, declarations };

@@ -55,7 +55,7 @@ export async function replayChanges(
   recorder: Recorder,
 ): Promise<Coverage> {
   using resources = new DisposableStack();
-  const open = options.open ?? ((location) => openArchiveTarget(location, process.env));
+  const open = options.open ?? ((location) => openArchiveTarget(location));
   const archives = await openArchives(locations, open, resources);
   const replay = new ClusterReplay(archives, locations, options, recorder);
   const coverage = await replay.advance(options.end);

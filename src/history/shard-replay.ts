@@ -132,23 +132,29 @@ export class ShardReplay {
     const position = { ...this.#backup, last: store.appliedIndex };
     requireNoGap(archive, catalogue, position, end);
     const { logs, time } = catalogue.chainFrom(position);
-    for (const log of logs) {
-      // A transaction across shards may commit long after its time.
-      const isPast = store.time > Math.max(end, selection.until);
-      if (isPast && store.shard.transactions.size === 0 && !recorder.needsOthers) break;
-      const before = store.appliedIndex;
-      await withContext(archive.pathOf(log), this.#apply(log, catalogue, tracker));
-      onProgress(store.appliedIndex - before);
+    // A transaction across shards may commit long after its time.
+    const isDone = (): boolean =>
+      store.time > Math.max(end, selection.until) &&
+      store.shard.transactions.size === 0 &&
+      !recorder.needsOthers;
+    if (isDone()) return time;
+    for await (const [log, batches] of this.#state.read(logs)) {
+      await withContext(
+        archive.pathOf(log),
+        Promise.try(() => this.#apply(batches, catalogue, tracker)),
+      );
+      onProgress(batches.length);
+      if (isDone()) break;
     }
     return time;
   }
 
-  async #apply(log: ArchiveFile, { skips }: Catalogue, tracker: Tracker): Promise<void> {
+  #apply(batches: readonly (Buffer | null)[], { skips }: Catalogue, tracker: Tracker): void {
     const filter: RequestFilter = (_position, request, database) => {
       tracker.beginRequest(request, database);
       return true;
     };
-    for (const batch of await this.#state.read(log)) {
+    for (const batch of batches) {
       if (batch !== null) tracker.beginEntry(timeOfBatch(batch), batch.readUInt8(0));
       this.#state.apply(batch, skips, filter);
     }

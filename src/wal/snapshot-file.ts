@@ -21,6 +21,8 @@ import { readExactly, SECTOR_BYTES, type StorageFile } from './storage.ts';
 export const HEAD_MAGIC = 'KVSNAPHD';
 /** The first bytes of a backup, which readers of other files recognise, too: see `backup/file.ts`. */
 export const BACKUP_MAGIC = 'KVBACKUP';
+/** The start of any file in the age format, such as an encrypted backup. */
+export const ENCRYPTED_MAGIC = 'age-encryption.org/';
 const FOOTER_MAGIC = 'KVSNAPFT';
 const BLOCK_HEAD_BYTES = 8;
 const FOOTER_BYTES_MAX = 16 * 1024 * 1024;

@@ -73,7 +73,8 @@ tls:
   allowPlain: false
 
 backup:
-  # To survive the loss of the Kubernetes cluster, set either s3://bucket/prefix, and a Secret with the AWS_* variables,
+  # To survive the loss of the Kubernetes cluster, set either s3://bucket/prefix, with a role for serviceAccountName
+  # or a Secret with the AWS_* variables,
   to: ''
   secret: ''
   # or a PersistentVolumeClaim that all pods can write to (ReadWriteMany).
@@ -118,7 +119,7 @@ podMonitor:
   # basicAuth: { username: { name: prometheus, key: user }, password: { name: prometheus, key: password } }
   endpoint: {}
 
-# An existing service account.
+# An existing service account, such as one whose role may write to backup.to.
 serviceAccountName: ''
 # Leave the user and group ids to OpenShift, which assigns them by namespace and rejects fixed ones.
 openshift: false

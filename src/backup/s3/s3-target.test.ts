@@ -1,19 +1,16 @@
 /** The S3 target against the documented behaviour and the faults of object stores. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Archive } from '../archive.ts';
 import { OutageError } from '../errors.ts';
-import type { Environment } from '../target.ts';
 import { Bucket, type Call, md5Of, reject, respond, respondWithListing } from '../testing/bucket.ts';
 import { RETRY_DELAYS_MS } from './retries.ts';
 import { PART_BYTES, S3Target } from './s3-target.ts';
 
-async function start(variables: Environment = {}): Promise<{ bucket: Bucket; target: S3Target }> {
+async function start(variables: Record<string, string> = {}): Promise<{ bucket: Bucket; target: S3Target }> {
   const bucket = await Bucket.start();
   const noDelays = RETRY_DELAYS_MS.map(() => 0);
-  const target = new S3Target('bucket', '', { ...bucket.environment, ...variables }, noDelays);
+  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+  const target = new S3Target('bucket', '', noDelays);
   onTestFinished(() => target.close());
   return { bucket, target };
 }
@@ -196,31 +193,4 @@ test('an object in cold storage is reported as such, and a writer.json there cou
   bucket.intercept = (call) => reject(call, 403, 'InvalidObjectState');
   await expect(target.read('file')).rejects.toThrow('restore the object from cold storage');
   expect(await new Archive(target, null).readWriterStatus()).toBeNull();
-});
-
-test('a credentials file is read again when it changes, and an incomplete one is ignored', async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-credentials-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  const file = join(directory, 'credentials');
-  const { bucket, target } = await start({
-    AWS_ACCESS_KEY_ID: '',
-    AWS_SHARED_CREDENTIALS_FILE: file,
-    AWS_PROFILE: 'shop',
-  });
-  const profile = (name: string, id: string): string =>
-    `[${name}]\r\naws_access_key_id = ${id}\r\n# a comment\r\naws_secret_access_key=s\r\naws_session_token = ${id}==\r\n`;
-  const signerWith = async (text: string): Promise<unknown[]> => {
-    writeFileSync(file, text);
-    await target.list('');
-    const { headers } = bucket.calls.at(-1)!;
-    return [/Credential=(\w+)/.exec(headers.authorization!)![1], headers['x-amz-security-token']];
-  };
-  await expect(target.list('')).rejects.toThrow(/AWS_SHARED_CREDENTIALS_FILE.*ENOENT/);
-  await expect(signerWith(profile('default', 'other'))).rejects.toThrow('has no profile [shop]');
-  expect(await signerWith(`\ufeff${profile('shop', 'one')}${profile('default', 'other')}`)).toEqual([
-    'one',
-    'one==',
-  ]);
-  expect(await signerWith('[shop]\n')).toEqual(['one', 'one==']);
-  expect(await signerWith(profile('shop', 'two'))).toEqual(['two', 'two==']);
 });

@@ -1,5 +1,5 @@
 /**
- * Backups in a bucket of S3, or of a server that speaks its protocol. `client.ts` and `credentials.ts` set up
+ * Backups in a bucket of S3, or of a server that speaks its protocol. `client.ts` sets up
  * the SDK, `retries.ts` repeats failed requests, and `download.ts` resumes broken downloads.
  */
 import {
@@ -14,7 +14,7 @@ import { Chunks } from '../../store/encoding/chunks.ts';
 import { BackupError, BucketFullError, ColdStorageError, OutageError } from '../errors.ts';
 import { messageOf } from '../../common/errors.ts';
 import { bufferOf, type ByteStream } from '../file.ts';
-import type { Environment, BackupTarget } from '../target.ts';
+import type { BackupTarget } from '../target.ts';
 import { newClient } from './client.ts';
 import { Download } from './download.ts';
 import { isTransient, Retries, RETRY_DELAYS_MS } from './retries.ts';
@@ -38,6 +38,8 @@ type Page = ListObjectsV2CommandOutput & ListObjectsCommandOutput;
 export class S3Target implements BackupTarget {
   /** Cloudflare R2 and Google Cloud Storage accept one write per second and object. */
   readonly overwriteIntervalMs: number = 1000;
+  /** The SDK opens at most 50 connections. */
+  readonly parallelReads: number = 48;
   readonly #client: S3;
   readonly #bucket: string;
   readonly #prefix: string;
@@ -45,14 +47,9 @@ export class S3Target implements BackupTarget {
   readonly #untilClosed = { abortSignal: this.#closed.signal };
   readonly #retries: Retries;
 
-  /** `prefix`: empty, or ends with `/`. Throws a {@link BackupError} if variables are missing or invalid. */
-  constructor(
-    bucket: string,
-    prefix: string,
-    environment: Environment,
-    retryDelaysMs: readonly number[] = RETRY_DELAYS_MS,
-  ) {
-    this.#client = newClient(environment);
+  /** `prefix`: empty, or ends with `/`. Throws a {@link BackupError} if a variable is invalid. */
+  constructor(bucket: string, prefix: string, retryDelaysMs: readonly number[] = RETRY_DELAYS_MS) {
+    this.#client = newClient();
     this.#bucket = bucket;
     this.#prefix = prefix;
     this.#retries = new Retries(retryDelaysMs, this.#closed.signal);

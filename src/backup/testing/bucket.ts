@@ -6,8 +6,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { onTestFinished } from 'vitest';
-import type { Environment } from '../target.ts';
+import { onTestFinished, vi } from 'vitest';
 
 export interface Call {
   readonly method: string;
@@ -48,10 +47,9 @@ export class Bucket {
   readonly calls: Call[] = [];
   /** Returns true if it has responded. */
   intercept: (call: Call) => boolean = () => false;
-  environment: Environment = {};
   readonly #parts: Buffer[] = [];
 
-  /** The server stops when the test ends. */
+  /** Points the variables of this process at the server, until the test ends. */
   static async start(): Promise<Bucket> {
     const bucket = new Bucket();
     const server = createServer((request, response) => {
@@ -65,11 +63,13 @@ export class Bucket {
     }).listen(0, '127.0.0.1');
     await once(server, 'listening');
     onTestFinished(() => server.close().closeAllConnections());
-    bucket.environment = {
+    const variables = {
       AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
       AWS_ACCESS_KEY_ID: 'key',
       AWS_SECRET_ACCESS_KEY: 'secret',
     };
+    for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+    onTestFinished(() => void vi.unstubAllEnvs());
     return bucket;
   }
 

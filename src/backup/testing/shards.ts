@@ -160,7 +160,7 @@ export function withCut<T>(
   until: number | null,
   use: (cut: Cut) => Promise<T>,
 ): Promise<T> {
-  return withShardSources([locations].flat(), until, {}, async (sources) => use(await Cut.read(sources)));
+  return withShardSources([locations].flat(), until, async (sources) => use(await Cut.read(sources)));
 }
 
 /** Loads every shard, as one `kvorum restore --shard` each would. */

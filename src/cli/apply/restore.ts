@@ -1,20 +1,31 @@
 /**
  * `kvorum apply --restore`: restores on the machine with the newest backups. The other nodes then join it.
  */
+import { existsSync } from 'node:fs';
 import { posix } from 'node:path';
 import { timeText } from '../../backup/catalogue.ts';
 import { NO_BACKUPS } from '../../backup/errors.ts';
+import { readIdentities } from '../../backup/identities.ts';
 import { CliError } from '../../common/cli-error.ts';
+import { BACKUP_KEY_VARIABLE } from '../target/defaults.ts';
 import { say } from '../visible.ts';
 import type { SurveyedNode } from './survey.ts';
 
-const RESTORE = ['systemctl stop kvorum', 'kvorum restore "$@"', 'systemctl start --no-block kvorum'];
+const KEY_INPUT = '/dev/stdin';
+/** The input is the key, which never reaches the machine's disk. */
+const RESTORE = [
+  'key=$(cat)',
+  'systemctl stop kvorum',
+  `printf %s "$key" | ${BACKUP_KEY_VARIABLE}=${KEY_INPUT} kvorum restore "$@"`,
+  'systemctl start --no-block kvorum',
+];
 
 /** One cluster's backups on one machine, as `kvorum backup list` prints them. */
 export interface Copy {
   readonly node: SurveyedNode;
   readonly path: string;
   readonly completeUntil: number | null;
+  readonly isEncrypted?: boolean;
   readonly ranges: readonly { readonly from: number; readonly to: number }[];
 }
 
@@ -50,10 +61,25 @@ export async function chooseCopy(
   return newest;
 }
 
-export async function restoreCopy({ node, path }: Copy, until: number | null): Promise<void> {
+export async function restoreCopy(
+  { node, path, isEncrypted }: Copy,
+  until: number | null,
+  keyFile: string,
+): Promise<void> {
+  if (isEncrypted && !existsSync(keyFile))
+    throw new CliError(`${path} is encrypted, and ${keyFile} is missing; put your copy of the key there`);
+  const keys = isEncrypted ? await readIdentities(keyFile) : [];
   const args = [...(until === null ? [] : ['--until', timeText(until)]), '--', path];
-  const output = (await node.ssh.run(RESTORE, args)).toString();
-  for (const line of output.match(/^ +(?:complete|warning|keys) .*/gm) ?? []) say(`  ${line}`);
+  const output = await node.ssh.run(RESTORE, args, Buffer.from(keys.join('\n'))).catch((error: unknown) => {
+    if (!(error instanceof CliError)) throw error;
+    throw new CliError(
+      error.message.replace(
+        `${KEY_INPUT} opens it; also pass --backup-key with`,
+        `${keyFile} opens it; add to that file`,
+      ),
+    );
+  });
+  for (const line of output.toString().match(/^ +(?:complete|warning|keys) .*/gm) ?? []) say(`  ${line}`);
 }
 
 async function copiesOn(node: SurveyedNode): Promise<Copy[]> {

@@ -42,6 +42,7 @@ const textsOf = (facts: RiskFacts): string[] => risksOf(facts).costs.map(({ text
 /** The old value, the new one, the harms, and other lines. An empty value leaves out the line. */
 type Case = readonly [before: string, after: string, harms: string, context?: string];
 
+const RECIPIENT = 'age1kdq3zf5s96wm33nz0799wjmxv83ahytcrzdf5n5wzejns65lyayszzqccg';
 const BACKUPS = 'backup-to /backups';
 const SENTINEL = 'sentinel-port 26379';
 const CASES: Record<string, readonly Case[]> = {
@@ -105,6 +106,10 @@ const CASES: Record<string, readonly Case[]> = {
     ['', '1; backup-to s3://bucket/a/', 'durability backups', 'backup-to s3://bucket/a'],
     ['', '48', '', BACKUPS],
     ['', `1; ${BACKUPS}`, ''],
+  ],
+  'backup-encrypt-to': [
+    [RECIPIENT, '', 'security'],
+    ['', RECIPIENT, ''],
   ],
   'backup-log-every': [
     ['', '1h', 'durability', BACKUPS],

@@ -14,6 +14,7 @@ import { findInstalledNode } from '../target/installed-node.ts';
 import type { DestinationFlags } from './destination.ts';
 import {
   adoptS3Variables,
+  backupKeyOption,
   backupLocationOf,
   memoryOption,
   prepareSource,
@@ -121,6 +122,7 @@ function withSource(command: Command): Command {
       "a backup, - for standard input, a snapshot file, or --backup-to locations: directories or s3://… (default: that of this machine's node)",
     )
     .option('--until <time>', 'point in time, for example 2026-03-01T14:30:00Z (default: the latest)')
+    .addOption(backupKeyOption())
     .addOption(memoryOption())
     .addOption(jsonOption());
 }

@@ -128,7 +128,7 @@ function report(
 }
 
 function summaryOf({ header, bytes, url }: Written): string {
-  return `as of ${timeText(header.clock ?? header.time)}, entry ${header.last}, ${bytes} bytes, from ${url}`;
+  return `as of ${timeText(header.clock ?? header.time)}, entry ${header.last}, ${bytes} bytes${header.isEnvelope ? ', encrypted' : ''}, from ${url}`;
 }
 
 /** Writes to a temporary directory, and renames it once its files cover every slot. */
@@ -303,10 +303,16 @@ async function fetchInto(file: string, open: () => Promise<OpenBackup>): Promise
     const { url, pieces } = await open();
     const check = new FileCheck(`the backup from ${url}`, 'backup');
     let bytes = 0;
+    const unwritten: Buffer[] = [];
     for await (const piece of pieces) {
-      check.push(piece);
-      await sink.write(piece);
-      bytes += piece.length;
+      const blocks = check.push(piece);
+      unwritten.push(piece);
+      if (check.header === null) continue;
+      const received = unwritten.splice(0);
+      for (const each of check.header.isEnvelope ? blocks.map((block) => check.expand(block)) : received) {
+        await sink.write(each);
+        bytes += each.length;
+      }
     }
     const header = check.finish();
     await sink.finish(null);
@@ -355,6 +361,7 @@ function firstBackup(
   const query = new URLSearchParams({
     ...(shard !== undefined && { shard }),
     ...(lock !== null && { lock }),
+    envelope: 'true',
   });
   const path = `/v1/snapshot?${query.toString()}`;
   const attempt = async (url: string): Promise<OpenBackup | NodeFailure> => {

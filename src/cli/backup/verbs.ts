@@ -41,7 +41,7 @@ interface Restored {
 /** With several clusters, the JSON describes the newest, and lists all of them in `clusters`. */
 export async function verify({ locations, until }: Source, flags: JsonFlag): Promise<void> {
   const results: Description[] = [];
-  for (const sources of await sourcesByCluster(locations, until, process.env))
+  for (const sources of await sourcesByCluster(locations, until))
     results.push(await verifyCluster({ locations: sources, until }));
   results.sort((one, other) => one.completeUntil - other.completeUntil);
   const clusters = results.map(({ lines: _lines, ...contents }) => contents);
@@ -53,14 +53,12 @@ export async function verify({ locations, until }: Source, flags: JsonFlag): Pro
 }
 
 function loadAlone({ locations, until }: Source): Promise<Loaded> {
-  return locations.length > 1
-    ? loadNewest(locations, until, process.env)
-    : load(locations[0], until, process.env);
+  return locations.length > 1 ? loadNewest(locations, until) : load(locations[0], until);
 }
 
 async function verifyCluster(source: Source): Promise<Description> {
   const { locations } = source;
-  const { lines, ...contents } = (await holdsShards(locations, process.env))
+  const { lines, ...contents } = (await holdsShards(locations))
     ? await withCut(source, describedCut)
     : describedAlone(await loadAlone(source));
   const { missingShards } = contents;
@@ -88,7 +86,7 @@ export async function restore(source: Source, options: RestoreOptions): Promise<
   );
   const { id, url } = node;
   const manualSteps = [
-    'Start it with your usual secrets and settings, without --peers and --join:',
+    'Start it with your usual secrets and settings, including those for backups, but without --peers and --join:',
     `  kvorum serve --id ${id} --data-dir ${shellWord(directory)} --host ${hostOf(url)} --http-url ${url}`,
     'Then add nodes, each with an empty directory:',
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
@@ -118,7 +116,7 @@ async function loadForRestore(source: Source, options: RestoreOptions): Promise<
 async function loadShard(
   cut: Cut,
   name: string,
-  { locations }: Source,
+  { locations, keyFiles = [] }: Source,
   { mainUrl, node }: RestoreOptions,
 ): Promise<Restored> {
   const [first, ...others] = cut.names;
@@ -127,8 +125,9 @@ async function loadShard(
   const firstUrl = name === first ? node.url : (mainUrl ?? '');
   const loaded = await cut.loadAsShard(name, firstUrl);
   const until = cut.until === null ? '' : ` --until ${timeText(cut.until)}`;
+  const keys = keyFiles.map((file) => ` --backup-key ${shellWord(file)}`).join('');
   const commandFor = (other: string): string =>
-    `  kvorum restore ${locations.map(shellWord).join(' ')}${until} --shard ${shellWord(other)} --data-dir <new> ` +
+    `  kvorum restore ${locations.map(shellWord).join(' ')}${until}${keys} --shard ${shellWord(other)} --data-dir <new> ` +
     `--http-url <url> --main-url ${firstUrl}`;
   // The first shard is restored already, because --main-url names it.
   const commands = others.filter((other) => other !== name).map(commandFor);
@@ -143,7 +142,7 @@ async function loadShard(
 }
 
 function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>): Promise<T> {
-  return withShardSources(locations, until, process.env, async (sources) => use(await Cut.read(sources)));
+  return withShardSources(locations, until, async (sources) => use(await Cut.read(sources)));
 }
 
 export async function list(location: string, flags: JsonFlag): Promise<void> {
@@ -151,7 +150,7 @@ export async function list(location: string, flags: JsonFlag): Promise<void> {
     throw new CliError(
       `${location}: is a file, not the --backup-to location of a node; to see what a backup holds, run kvorum backup verify ${shellWord(location)}`,
     );
-  return withTarget(location, process.env, async (target) => {
+  return withTarget(location, async (target) => {
     const [wanted, found] = [new Set<string>(), new Set<string>()];
     const owners: { name: string; catalogue: Catalogue }[] = [];
     const archives: object[] = [];
@@ -180,6 +179,9 @@ export async function list(location: string, flags: JsonFlag): Promise<void> {
           entry: backup.last,
         })),
         logFiles: catalogue.logs.length,
+        isEncrypted: [...catalogue.backups, ...catalogue.logs].some(
+          (file) => file.encryptionTag !== undefined,
+        ),
         ranges: catalogue.chains().map(({ backup, time }) => ({ from: backup.time, to: time })),
         completeUntil: completeTimeOf([catalogue]),
       });

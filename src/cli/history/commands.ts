@@ -1,6 +1,6 @@
 /** Defines the subcommands `history` and `undo`. Their code is loaded only when they run. */
 import { Command, Option } from 'commander';
-import { memoryOption } from '../backup/source.ts';
+import { backupKeyOption, memoryOption } from '../backup/source.ts';
 import { withDefaultFlags } from '../builtin-cache.ts';
 import { jsonOption, type PrepareProcess } from '../options.ts';
 import { throwCliError } from '../system-error.ts';
@@ -14,6 +14,7 @@ export function historyCommand(prepare: PrepareProcess): Command {
     )
     .option('--summary', 'count the changes by author, command and prefix, with their first and last time')
     .option('--limit <count>', 'show at most this many changes or rows', '1000')
+    .addOption(backupKeyOption())
     .addOption(memoryOption())
     .addOption(jsonOption())
     .action(async (locations: string[], flags: HistoryFlags) => {
@@ -36,6 +37,7 @@ export function undoCommand(prepare: PrepareProcess): Command {
     )
     .option('--to-db <number>', 'also copy the earlier state of what is left out into this empty database')
     .option('--allow-eviction', 'continue if the maxmemory-policy of the cluster evicts keys')
+    .addOption(backupKeyOption())
     .addOption(memoryOption())
     .addOption(jsonOption())
     .action(async (locations: string[], flags: UndoFlags) => {

@@ -1,4 +1,5 @@
 /** The options of `kvorum history` and `kvorum undo`, as commander parses them. */
+import type { KeyFlags } from '../backup/source.ts';
 import type { TargetFlags } from '../target/options.ts';
 import type { JsonFlag } from '../visible.ts';
 
@@ -14,7 +15,7 @@ export interface SelectorFlags {
 }
 
 /** `user` selects changes, so `login` names the user who connects. */
-export interface SourceFlags extends SelectorFlags, Omit<TargetFlags, 'user'> {
+export interface SourceFlags extends SelectorFlags, KeyFlags, Omit<TargetFlags, 'user'> {
   readonly login?: string;
   readonly memory?: string;
 }

@@ -52,10 +52,13 @@ export async function nodeLocationsOf(flags: TargetFlags): Promise<string[]> {
   );
 }
 
-export function nodeArchive(url: string): BackupTarget {
+export function nodeArchive(
+  url: string,
+  headers: Readonly<Record<string, string>> = credentials,
+): BackupTarget {
   const read = async (name: string): Promise<AsyncIterable<Buffer> | null> => {
     const path = `/v1/snapshot/archive?name=${encodeURIComponent(name)}`;
-    const result = await downloadAt(url, path, credentials, IDLE_TIMEOUT_MS);
+    const result = await downloadAt(url, path, headers, IDLE_TIMEOUT_MS);
     if (!(result instanceof NodeFailure)) return withDownloadErrors(url, result);
     const { code, reason, response } = result;
     if (response === null)
@@ -68,6 +71,8 @@ export function nodeArchive(url: string): BackupTarget {
   const readOnly = (): Promise<never> => Promise.reject(new BackupError(`${url}: can only be read`));
   return {
     overwriteIntervalMs: 0,
+    // Each takes up to a log file of the node's memory.
+    parallelReads: 8,
     pathOf: (name) => (isFolder(name) ? url : `${url}/${name}`),
     list: async (folder) => (await json((await read(folder)) as AsyncIterable<Buffer>)) as string[],
     read,

@@ -1,4 +1,5 @@
 /** The part that `kvorum history` and `kvorum undo` share: finding the log, and replaying it. */
+import { useBackupKeys } from '../../backup/encryption.ts';
 import { openArchives } from '../../backup/load.ts';
 import { isTarget, NO_TARGET } from '../../backup/location.ts';
 import type { BackupTarget } from '../../backup/target.ts';
@@ -7,7 +8,7 @@ import { openArchiveTarget } from '../../history/no-archive.ts';
 import { type Coverage, replayChanges } from '../../history/replay.ts';
 import type { ReplayOptions } from '../../history/shard-replay.ts';
 import type { Recorder } from '../../history/tracker.ts';
-import { prepareSource } from '../backup/source.ts';
+import { keyFilesOf, prepareSource } from '../backup/source.ts';
 import { type PrepareProcess, prepareWith } from '../options.ts';
 import { findInstalledNode } from '../target/installed-node.ts';
 import { Progress } from '../transfer/progress.ts';
@@ -30,15 +31,18 @@ export async function locationsOf(
   const invalid = given.find((location) => !isTarget(location));
   if (invalid !== undefined)
     throw new CliError(`${JSON.stringify(invalid)} ${NO_TARGET}; the address of a node goes after --url`);
+  const backupKey = keyFilesOf(connection);
   const node = findInstalledNode(given.length > 0 || connection.url !== undefined);
   if (given.length > 0 || (typeof node?.backupTo === 'string' && !prefersNodes))
-    return (await prepareSource(given, memory === undefined ? {} : { memory }, node, prepare)).locations;
+    return (await prepareSource(given, { backupKey, ...(memory !== undefined && { memory }) }, node, prepare))
+      .locations;
+  useBackupKeys(backupKey);
   await prepareWith((bytes) => prepare(bytes ?? node?.memory ?? null), memory);
   return nodeLocationsOf({ ...connection, ...(login !== undefined && { user: login }) });
 }
 
 async function open(location: string): Promise<BackupTarget> {
-  return isTarget(location) ? openArchiveTarget(location, process.env) : nodeArchive(location);
+  return isTarget(location) ? openArchiveTarget(location) : nodeArchive(location);
 }
 
 /** Resolves to the current time, or to just after the end of the log if this machine's clock is before it. */

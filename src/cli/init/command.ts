@@ -36,6 +36,12 @@ export function initCommand(): Command {
         'recreate a lost --dir from the machine at the address and its peers, with ssh',
       ).conflicts(['add', 'renew']),
     )
+    .addOption(
+      new Option(
+        '--new-backup-key',
+        'encrypt all further backups of the cluster in --dir with a new key; operator/backup.key keeps the earlier keys',
+      ).conflicts(['add', 'renew', 'rebuild']),
+    )
     .addOption(jsonOption())
     .action(async (addresses: string[], flags: InitFlags, command: Command) => {
       const { init } = await import('./init.ts');

@@ -7,16 +7,18 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { isUrl } from '../../backup/location.ts';
 import { CliError } from '../../common/cli-error.ts';
 import { readFlag, readPath } from '../../server/config/values.ts';
 import { throwCliError } from '../system-error.ts';
 import { type JsonFlag, note, print } from '../visible.ts';
+import { addBackupKey } from './backup-key.ts';
 import { newAuthority } from './certificates.ts';
 import { valueIn } from './directives.ts';
 import { Folder } from './folder.ts';
 import { editNotes, generateAll } from './generate.ts';
 import { GITIGNORE, PLAN_FILE, SETTINGS_FILE } from './layout.ts';
-import { type Action, adviceFor, remainingCommands } from './next-steps.ts';
+import { type Action, adviceFor, adviceOnBackupKey, remainingCommands } from './next-steps.ts';
 import { protectSecrets } from './permissions.ts';
 import { checkedPlan, type Machine, type Plan, readBackupLocation } from './plan.ts';
 import { rebuild } from './rebuild.ts';
@@ -31,6 +33,7 @@ export interface InitFlags extends JsonFlag {
   readonly add?: true;
   readonly renew?: true;
   readonly rebuild?: true;
+  readonly newBackupKey?: true;
 }
 
 const SECRET_BYTES = 24;
@@ -52,13 +55,18 @@ async function writeFolders(addresses: readonly string[], flags: InitFlags, sets
     tlsNames: [...before.tlsNames, ...(flags.tlsName ?? [])],
     nodes: withMachines(folder, before.nodes, added),
   });
+  if (action === 'create' || flags.newBackupKey)
+    await addBackupKey(folder, flags.newBackupKey ?? isUrl(flags.backupTo));
   generateAll(folder, plan, action === 'renew' ? action : 'init');
   await folder.write();
   for (const text of [...folder.notes, ...editNotes(folder)]) note(`kvorum: ${text}`);
 
   const nodes = plan.nodes.slice(-added.length);
   const commands = remainingCommands(action, flags.dir);
-  const advice = adviceFor(action, plan, valueIn(folder.get(SETTINGS_FILE), 'backup-to') ?? '');
+  const settings = folder.get(SETTINGS_FILE);
+  const advice = adviceFor(action, plan, valueIn(settings, 'backup-to') ?? '');
+  if (valueIn(settings, 'backup-encrypt-to') !== null)
+    advice.push(...adviceOnBackupKey(action, flags.newBackupKey));
   const directory = resolve(flags.dir);
   print(flags, { directory, nodes, commands, advice }, [
     `Wrote the files of ${nodes.map(({ name }) => name).join(', ')} to ${directory}. Keep that directory safe: it holds all secrets. Next, run:`,

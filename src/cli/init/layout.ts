@@ -7,6 +7,7 @@ import { INSTALLED_FILES, OPTIONAL_FILES, SECRET_FILES } from './templates.ts';
 export const PLAN_FILE = 'operator/cluster.json';
 export const SETTINGS_FILE = 'operator/kvorum.conf';
 export const USERS_FILE = 'operator/users.acl';
+export const BACKUP_KEY_FILE = 'operator/backup.key';
 export const HAPROXY_FILE = 'operator/haproxy.cfg';
 export const GATEWAY_FILE = 'operator/gateway.env';
 export const GATEWAY_UNIT_FILE = 'operator/kvorum-gateway.service';
@@ -65,6 +66,7 @@ export function unknownFiles(folder: Folder, plan: Plan): string[] {
     ...sourceFiles(plan),
     ...Object.values(BASE_FILES),
     CHECKSUMS_FILE,
+    BACKUP_KEY_FILE,
     HAPROXY_FILE,
     GATEWAY_FILE,
     GATEWAY_UNIT_FILE,

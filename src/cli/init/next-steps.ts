@@ -32,7 +32,7 @@ export function adviceFor(action: Action, { nodes }: Plan, backupTo: string): st
     case 'create':
       return [
         isUrl(backupTo)
-          ? 'First write AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… into the file operator/kvorum.env.'
+          ? 'Unless the machines have a role for the bucket, first write AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… into the file operator/kvorum.env.'
           : `Backups go to ${backupTo} on each machine. Unless that is separate storage, they are lost with the machines.`,
         'Run kvorum gateway beside each application, with operator/gateway.env: see docs/guides/gateway.md.',
         ...(nodes.some(({ host }) => isIP(host) === 0 && host.includes('.'))
@@ -43,6 +43,23 @@ export function adviceFor(action: Action, { nodes }: Plan, backupTo: string): st
         ...adviceOnSize(nodes.length),
       ];
   }
+}
+
+/** For a cluster that encrypts its backups. */
+export function adviceOnBackupKey(action: Action, isNew = false): string[] {
+  if (action === 'rebuild')
+    return [
+      'No machine has the key of the backups. Put your copy at operator/backup.key, or else run kvorum init --new-backup-key.',
+    ];
+  if (isNew)
+    return [
+      'operator/backup.key has a new key, and no earlier copy of that file will open the next backups. Copy that file to a safe place now, before you run kvorum apply.',
+    ];
+  return action === 'create'
+    ? [
+        'Backups are encrypted, and nothing restores them without operator/backup.key. Copy that file to a safe place now.',
+      ]
+    : [];
 }
 
 function adviceOnSize(count: number): string[] {

@@ -6,6 +6,7 @@ export type PortKind = 'client' | 'http';
 
 export const URL_VARIABLE = 'KVORUM_URL';
 export const CONFIG_VARIABLE = 'KVORUM_CONFIG';
+export const BACKUP_KEY_VARIABLE = 'KVORUM_BACKUP_KEY_FILE';
 export const DEFAULT_CONFIG = '/etc/kvorum/kvorum.conf';
 export const DEFAULT_HOST = '127.0.0.1';
 

@@ -37,6 +37,8 @@ test.each([
     writeFileSync(join(folder, 'kvorum.env'), 'AWS_ACCESS_KEY_ID=of-node\r\n');
     vi.stubEnv('KVORUM_CONFIG', join(folder, 'kvorum.conf'));
     vi.stubEnv('AWS_ACCESS_KEY_ID', '');
+    vi.stubEnv('AWS_SHARED_CREDENTIALS_FILE', '');
+    vi.stubEnv('AWS_PROFILE', 'of-shell');
     vi.stubEnv('AWS_ENDPOINT_URL', endpoint);
     const prepare = vi.fn(async () => null);
     expect((await prepareSource([], {}, findInstalledNode(), prepare)).locations).toEqual([
@@ -44,6 +46,7 @@ test.each([
     ]);
     expect(prepare).toHaveBeenCalledWith(2 ** 30);
     expect(process.env['AWS_ACCESS_KEY_ID']).toBe(key);
+    expect(process.env['AWS_PROFILE']).toBe(key === '' ? 'of-shell' : undefined);
   },
 );
 

@@ -104,7 +104,7 @@ function* remarksOn({ kept, unknown, expired, leased }: KeyCounts): Generator<st
 /** Right after a mistake, the nodes have not archived its time yet. */
 async function awaitArchive({ locations: [location], until }: Source): Promise<void> {
   if (until === null || until > Date.now() || (await isFile(location))) return;
-  await withTarget(location, process.env, async (target) => {
+  await withTarget(location, async (target) => {
     for (const archive of await Archive.allIn(target))
       await archive.awaitTime(until, () => note(`waiting for ${archive.path} to reach ${timeText(until)}`));
   });
@@ -137,14 +137,14 @@ async function forEachShard(
   check: (loaded: Loaded) => Promise<void>,
   use: (loaded: Loaded) => Promise<void>,
 ): Promise<void> {
-  if (await holdsShards(locations, process.env))
-    return withShardSources(locations, until, process.env, async (sources) => {
+  if (await holdsShards(locations))
+    return withShardSources(locations, until, async (sources) => {
       const cut = await Cut.read(sources);
       const names = chosenShards(cut.names, only);
       for (const name of names) await cut.load(name).then(check);
       for (const name of names) await cut.load(name).then(use);
     });
-  const loaded = await load(locations[0], until, process.env);
+  const loaded = await load(locations[0], until);
   const part = partOf(loaded.store);
   if (only === null && part !== undefined && part.slots !== EVERY_SLOT)
     throw new CliError(

@@ -57,12 +57,13 @@ export async function importInto(
   prepare: PrepareProcess = async () => null,
 ): Promise<void> {
   const needsBackup =
-    (flags.until ?? flags.prefix ?? flags.shard ?? flags.memory ?? flags.keepExisting) !== undefined;
+    (flags.until ?? flags.prefix ?? flags.shard ?? flags.memory ?? flags.backupKey ?? flags.keepExisting) !==
+    undefined;
   const fromBackup =
     file !== undefined && (await isBackup(file).catch(needsBackup ? throwCliError : () => false));
   if (needsBackup && !fromBackup)
     throw new CliError(
-      '--until, --prefix, --shard, --keep-existing and --memory need a backup, or a --backup-to location that has one',
+      '--until, --prefix, --shard, --keep-existing, --backup-key and --memory need a backup, or a --backup-to location that has one',
     );
   if (!isLive(file, flags))
     return runImport(

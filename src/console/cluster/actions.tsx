@@ -130,8 +130,9 @@ const backUp = (shard: string | null): Action => ({
   title: shard === null ? 'Download a backup?' : `Download a backup of the shard ${shard} alone?`,
   body: (
     <p>
-      The file holds a point-in-time copy of all data and the hashes of all passwords, unencrypted. For
-      gigabytes{shard !== null && ', or for all shards,'} use <code>kvorum backup</code>.
+      The file holds a point-in-time copy of all data and the hashes of all passwords. It is encrypted only
+      with <code>--backup-encrypt-to</code>. For gigabytes{shard !== null && ', or for all shards,'} use{' '}
+      <code>kvorum backup</code>.
     </p>
   ),
   verb: 'Download',

@@ -1,6 +1,7 @@
 /** Wires up a node's backups: on-demand copies for clients, and the scheduled backups of `--backup-to`. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
+import { Encryption } from '../../backup/encryption.ts';
 import { BackupError } from '../../backup/errors.ts';
 import { isUrl, openTarget } from '../../backup/location.ts';
 import { partOf } from '../../backup/shard-part.ts';
@@ -20,6 +21,7 @@ import type { ShardReport } from '../shards/rpc.ts';
 import type { BackupStatus } from '../reports/status.ts';
 import { ConfigError } from '../config/values.ts';
 import { Copies } from './copies.ts';
+import { findEarlierArchive } from './earlier-archive.ts';
 import type { ArchiveSpace, BackupRetention } from './retention.ts';
 import { BackupSchedule } from './schedule.ts';
 import { ServedArchive } from './served-archive.ts';
@@ -45,6 +47,7 @@ function reportsOf(
 
 export class Backups {
   #target: BackupTarget | null = null;
+  #encryption: Encryption | undefined;
   #copies: Copies | null = null;
   #archive: ServedArchive | null = null;
   #schedule: BackupSchedule | null = null;
@@ -52,12 +55,18 @@ export class Backups {
   #isReclaiming = false;
 
   /** Validates the target's settings without contacting it. Rejects with a `ConfigError`. */
-  async prepare({ backupTo }: Config): Promise<void> {
-    try {
-      if (backupTo !== null) this.#target = await openTarget(backupTo, process.env);
-    } catch (error) {
-      throw error instanceof BackupError ? new ConfigError(`--backup-to: ${error.message}`) : error;
-    }
+  async prepare({ backupTo, backupEncryptTo }: Config): Promise<void> {
+    const rejectAs = (flag: string) => (error: unknown) => {
+      throw error instanceof BackupError ? new ConfigError(`${flag}: ${error.message}`) : error;
+    };
+    if (backupTo !== null) this.#target = await openTarget(backupTo).catch(rejectAs('--backup-to'));
+    if (backupEncryptTo !== null)
+      this.#encryption = await Encryption.to(backupEncryptTo).catch(rejectAs('--backup-encrypt-to'));
+  }
+
+  /** See {@link findEarlierArchive}. */
+  async earlierArchiveOf(id: string, logger: Logger): Promise<string | null> {
+    return this.#target && findEarlierArchive(this.#target, id, logger);
   }
 
   /** Call when the driver has started. */
@@ -77,6 +86,7 @@ export class Backups {
     this.#copies = new Copies({
       store,
       clusterId,
+      encryption: this.#encryption,
       clock: systemClock,
       now: () => driver.now(),
       clockTime: () => driver.clockTime(),
@@ -102,6 +112,7 @@ export class Backups {
       logger: parts.logger.child({ topic: 'backup' }),
       target: this.#target,
       copies: this.#copies,
+      encryption: this.#encryption,
       addEntry: (time) =>
         router.call(routeInternal(driver, true), callOfMessage({ type: 'forget', ids: [], time })),
       otherTimestamps: async () => (await reports()).map((report) => report?.timestamp ?? report?.time ?? 0),

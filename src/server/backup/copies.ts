@@ -9,7 +9,9 @@
  * stalls.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import type { ArchiveFile } from '../../backup/catalogue.ts';
 import { isAhead } from '../../backup/clock-readings.ts';
+import type { Encryption } from '../../backup/encryption.ts';
 import { BackupError } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
@@ -53,7 +55,7 @@ const WORK_MS_MAX = 10;
 const BUSY_MS = 100;
 
 export interface Copy {
-  readonly header: Header;
+  readonly header: Header & ArchiveFile;
   /** The chunks of the file. Iterating throws if the copy is aborted. */
   readonly pieces: AsyncIterable<Uint8Array>;
   /** Fires when the copy is aborted. */
@@ -76,6 +78,8 @@ export class CopyRejected extends Error {
 export interface CopiesOptions {
   readonly store: StateMachine;
   readonly clusterId: string;
+  /** For backups. An RDB snapshot is an export, which its reader must be able to load. */
+  readonly encryption?: Encryption | undefined;
   readonly clock: Pick<Clock, 'monotonic' | 'every'>;
   /** Returns the heap limit and the size of its live data. Defaults to this process's heap. */
   readonly heap?: () => { readonly bytes: number; readonly aliveBytes: number };
@@ -103,7 +107,16 @@ export class Copies {
   }
 
   scheduledBackup<T>(read: Reader<T>): Promise<T> {
-    return this.#copy(freezeState, (copy) => read({ ...copy, pieces: encodeFile(copy.header, copy.pieces) }));
+    const { encryption } = this.#options;
+    return this.#copy(freezeState, ({ header, pieces, signal }) => {
+      const file = encodeFile(header, pieces);
+      const encryptionTag = encryption?.tag;
+      return read({
+        header: { ...header, encryptionTag },
+        pieces: encryption?.encrypt(file) ?? file,
+        signal,
+      });
+    });
   }
 
   /** Makes an RDB snapshot for a client. */

@@ -5,6 +5,7 @@
  */
 import type { Archive } from '../../backup/archive.ts';
 import { type Catalogue, type ArchiveFile, nameOf } from '../../backup/catalogue.ts';
+import { tagOf } from '../../backup/encryption.ts';
 import { OutageError } from '../../backup/errors.ts';
 import { messageOf } from '../../common/errors.ts';
 import { readEntries, timeOfEntries } from '../../backup/log-file.ts';
@@ -48,6 +49,15 @@ export async function compareHistory(archive: Archive, catalogue: Catalogue, own
   if (backup !== undefined && timeOfEntries(await localTailOf(backup, own)) > backup.time) return 'other';
   if (log === undefined) return 'same';
   const ours = await localTailOf(log, own);
+  if (log.encryptionTag !== undefined) {
+    const isWholeTail =
+      ours.at(-1)?.index === log.last &&
+      (ours[0]?.type === EntryType.batch ||
+        ours.length === Math.min(COMPARED_ENTRIES, log.last - log.first + 1));
+    return isWholeTail && log.encryptionTag !== '' && log.encryptionTag !== tagOfEntries(ours)
+      ? 'other'
+      : 'same';
+  }
   try {
     const { batches } = await readEntries(archive.pathOf(log), await archive.read(log));
     const differs = ours.some(({ index, type, payload }) => {
@@ -60,6 +70,24 @@ export async function compareHistory(archive: Archive, catalogue: Catalogue, own
     // A file that is corrupt or unreadable proves nothing, and must not prevent new backups.
     return log.last > (backup?.last ?? 0) ? { unreadable: messageOf(error) } : 'same';
   }
+}
+
+/**
+ * Returns the tag for an encrypted log file that ends with these entries. It does not depend on their
+ * content, which a reader of the name could otherwise guess.
+ */
+export function tagOfEntries(entries: readonly Entry[]): string {
+  const end = entries.slice(-COMPARED_ENTRIES);
+  const tail = end.slice(
+    Math.max(
+      0,
+      end.findLastIndex(({ type }) => type === EntryType.batch),
+    ),
+  );
+  return tagOf([
+    timeOfEntries(tail),
+    ...tail.flatMap(({ term, type, payload }) => [term, type, payload.length]),
+  ]);
 }
 
 /** Returns this node's log entries for the last indexes of an archive file, if they are on its disk. */

@@ -3,10 +3,12 @@
  */
 import {
   copyFileSync,
+  existsSync,
   readdirSync,
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   truncateSync,
   writeFileSync,
   utimesSync,
@@ -14,12 +16,14 @@ import {
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
+import { Encryption } from '../../backup/encryption.ts';
 import { OutageError } from '../../backup/errors.ts';
 import { load, loadNewest } from '../../backup/load.ts';
 import { setRestorePoint } from '../../backup/restore-point.ts';
 import { sourcesByCluster } from '../../backup/shard-sources.ts';
+import { newKey, type TestKey, useKeys } from '../../backup/testing/keys.ts';
 import { asGroupId, asIndex, asNodeId, asTerm, type Entry, EntryType } from '../../raft/types.ts';
 import { BatchEncoder, encodeSkip } from '../../store/encoding/batch.ts';
 import { StateMachine } from '../../store/state-machine.ts';
@@ -36,7 +40,12 @@ import { FORMAT_WRITTEN_MIN } from '../../store/entry-format.ts';
  * Returns a node whose key `second` holds the time of the last write, in seconds. A backup is due every 100
  * s.
  */
-function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBackupMarker = false) {
+function node(
+  root = temporaryDirectory(),
+  clusterId = 'a'.repeat(32),
+  requireBackupMarker = false,
+  encryption?: Encryption,
+) {
   const store = new StateMachine();
   const log: Entry[] = [];
   const [id, folder] = [asNodeId('n1'), join(root, clusterId)];
@@ -64,7 +73,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
   const target = new DirectoryTarget(root);
   const warnings: string[] = [];
   const config = { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000, requireBackupMarker };
-  const archived = () => readdirSync(folder).filter((name) => /\.(backup|kvlog)$/.test(name));
+  const archived = () => readdirSync(folder).filter((name) => /\.(backup|kvlog|age)$/.test(name));
   /**
    * With `files`, the data's disk has spare space for that many archived files, each of which takes a block.
    */
@@ -85,13 +94,18 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
       };
     },
   };
-  const notes = { divergedBackup: undefined as string | undefined };
+  const notes = {
+    divergedBackup: undefined as string | undefined,
+    backupLocation: undefined as string | undefined,
+  };
   const schedule = new BackupSchedule({
     config,
     disk,
     notes,
     target,
+    encryption,
     copies: new Copies({
+      encryption,
       store,
       clusterId,
       clock: systemClock,
@@ -154,8 +168,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32), requireBa
       readdirSync(folder)
         .filter((name) => name.endsWith(ending))
         .map((name) => join(folder, name)),
-    at: async (second: number | null) =>
-      (await load(folder, second && second * 1000, {})).store.peek('second'),
+    at: async (second: number | null) => (await load(folder, second && second * 1000)).store.peek('second'),
   };
 }
 
@@ -203,8 +216,8 @@ test('a restore takes the newest of several copies, or the one that has its poin
     [stale.root, current.root],
     [current.root, stale.root],
   ]) {
-    expect((await loadNewest(roots, null, {})).store.peek('second')).toBe('230');
-    expect((await loadNewest(roots, 15_000, {})).store.peek('second')).toBe('10');
+    expect((await loadNewest(roots, null)).store.peek('second')).toBe('230');
+    expect((await loadNewest(roots, 15_000)).store.peek('second')).toBe('10');
   }
 });
 
@@ -212,11 +225,11 @@ test('a restore chooses between a cluster and its successor, unless both ran at 
   const { root, live } = node();
   await live(10, 20);
   await node(root, `${'a'.repeat(31)}b`).live(30, 40);
-  expect((await load(root, null, {})).store.peek('second')).toBe('40');
-  expect((await load(root, 15_000, {})).store.peek('second')).toBe('10');
-  expect(await sourcesByCluster([root], null, {})).toHaveLength(2);
+  expect((await load(root, null)).store.peek('second')).toBe('40');
+  expect((await load(root, 15_000)).store.peek('second')).toBe('10');
+  expect(await sourcesByCluster([root], null)).toHaveLength(2);
   await live(35);
-  await expect(load(root, null, {})).rejects.toThrow('holds backups of 2 clusters');
+  await expect(load(root, null)).rejects.toThrow('holds backups of 2 clusters');
 });
 
 test.each([
@@ -245,7 +258,7 @@ test.each([
 
 test('while log time is ahead, restores and the status report the time of the clocks', async () => {
   const { live, clocks, folder, files, schedule } = node();
-  const completeAt = async (until: number | null) => (await load(folder, until, {})).completeUntil;
+  const completeAt = async (until: number | null) => (await load(folder, until)).completeUntil;
   // The third round runs while the clocks are wrong.
   await live(10, 20, 1030);
   clocks.behindMs = 1_000_000;
@@ -253,10 +266,10 @@ test('while log time is ahead, restores and the status report the time of the cl
   expect(await Promise.all([15_000, 45_000, 1_045_000, null].map(completeAt))).toEqual([
     15_000, 20_000, 40_000, 50_000,
   ]);
-  expect((await load(folder, 45_000, {})).hint).toContain('--until 1970-01-01T00:17:20.000Z');
+  expect((await load(folder, 45_000)).hint).toContain('--until 1970-01-01T00:17:20.000Z');
   expect(schedule.status).toMatchObject({ lastArchiveAt: 50_000, overdue: null });
   await live(1130);
-  expect((await load(files('.backup').at(-1)!, null, {})).completeUntil).toBe(130_000);
+  expect((await load(files('.backup').at(-1)!, null)).completeUntil).toBe(130_000);
 
   clocks.behindMs = 0;
   await live(1140, 1150);
@@ -320,7 +333,7 @@ test('pruning removes old backups with their log files, but not files of other c
   expect([one.files('.backup').length, one.files('.kvlog').length]).toEqual([3, 2]);
   expect([await one.at(130), await other.at(20)]).toEqual(['120', '20']);
   await expect(one.at(20)).rejects.toThrow("can't restore");
-  await expect(load(one.root, null, {})).rejects.toThrow('holds backups of 2 clusters');
+  await expect(load(one.root, null)).rejects.toThrow('holds backups of 2 clusters');
   copyFileSync(one.files('.kvlog')[0]!, other.files('.kvlog')[0]!);
   await expect(other.at(20)).rejects.toThrow('does not match its location');
 });
@@ -347,11 +360,30 @@ test('compacting entries before they are archived triggers a backup immediately'
 });
 
 test('an archive that disappears is reported once in the log', async () => {
-  const { live, root, warnings } = node();
+  const { live, folder, warnings } = node();
   await live(10, 20);
-  rmSync(root, { recursive: true });
+  rmSync(folder, { recursive: true });
   await live(30, 40);
   expect(warnings.filter((line) => line.includes('the archive has disappeared'))).toHaveLength(1);
+});
+
+test('a location that was used before is reported and not written while it is unmounted', async () => {
+  const { live, at, root, schedule } = node();
+  const storage = join(temporaryDirectory(), 'storage');
+  await live(10);
+  renameSync(root, storage);
+  await live(20, 30);
+  expect([schedule.status.problem, existsSync(root)]).toEqual([
+    expect.stringContaining('not mounted'),
+    false,
+  ]);
+  renameSync(storage, root);
+  await live(40);
+  expect([schedule.status.problem, await at(20)]).toEqual([null, '20']);
+
+  rmSync(join(root, 'kvorum-backups'));
+  await live(50);
+  expect([schedule.status.problem, await at(null)]).toEqual([null, '50']);
 });
 
 test('a location without its required marker is reported and not written, until the marker is back', async () => {
@@ -674,4 +706,72 @@ test('a full location keeps its log if an uncompressed backup would not fit', as
   disk.snapshotBytes = 2 ** 20;
   await live(10, 20, 30, 40, 50, 110, 120, 130, 140);
   expect(await at(null)).toBe('50');
+});
+
+describe('with encryption', () => {
+  /** Restarts a node that has the writes of these seconds. */
+  async function encrypting(key: TestKey, root?: string, ...seconds: number[]) {
+    const started = node(root, undefined, false, await Encryption.to([key.recipient]));
+    for (const second of seconds) started.write(second);
+    return started;
+  }
+
+  test('turning it on and changing the key leave no gap, and the latest state soon needs only the new key', async () => {
+    const [first, second, plain] = [await newKey(), await newKey(), node()];
+    await plain.live(10, 11);
+    await (await encrypting(first, plain.root, 10, 11)).live(12, 13);
+    const { live, at, schedule } = await encrypting(second, plain.root, 10, 11, 12, 13);
+    await live(14, 15);
+    expect(schedule.status.problem).toBeNull();
+    useKeys(second);
+    expect(await at(null)).toBe('15');
+    await expect(at(13)).rejects.toThrow('no key in');
+    useKeys(first, second);
+    // The plain backup is the third newest, and so was removed.
+    expect(await Promise.all([12, 13, 14].map(at))).toEqual(['12', '13', '14']);
+  });
+
+  test('a restart continues the archive without a new backup', async () => {
+    const key = await newKey();
+    const old = await encrypting(key);
+    await old.live(10, 11);
+    const { live, files, warnings } = await encrypting(key, old.root, 10, 11);
+    await live(12, 13);
+    expect([files('.sha256').length, warnings]).toEqual([1, []]);
+  });
+
+  test('a cluster that was rolled back does not write to the old archive', async () => {
+    const key = await newKey();
+    const old = await encrypting(key);
+    await old.live(10, 11, 12, 13);
+    const before = old.archived();
+    const { live, schedule } = await encrypting(key, old.root, 10, 20, 21, 22);
+    await live(23, 24, 300);
+    expect([old.archived(), schedule.status.problem]).toEqual([
+      before,
+      expect.stringContaining('was rolled back'),
+    ]);
+  });
+
+  test('a corrupt backup does not displace the last intact one', async () => {
+    const key = await newKey();
+    const { live, root, files, at } = await encrypting(key);
+    await live(10, 110, 210);
+    const newest = files('.sha256').sort().at(-1)!.replace('.sha256', '');
+    truncateSync(newest, statSync(newest).size - 1);
+    await (await encrypting(key, root, 10, 110, 210)).schedule.retention.prune(Infinity);
+    rmSync(newest);
+    useKeys(key);
+    expect([files('.sha256').length, await at(null)]).toEqual([2, '210']);
+  });
+
+  test('exchanged log files are an error', async () => {
+    const key = await newKey();
+    const { live, files, at } = await encrypting(key);
+    await live(10, 11, 12);
+    const [one, other] = files('.age').filter((file) => file.includes('.kvlog'));
+    copyFileSync(one!, other!);
+    useKeys(key);
+    await expect(at(null)).rejects.toThrow('does not match its location');
+  });
 });

@@ -62,6 +62,7 @@ export class ServedArchive {
     if (name === WRITER_FILE) return [Buffer.from(JSON.stringify(await this.#status()))];
     const file = listedAs(name);
     if (file === null) return null;
+    if (file.encryptionTag !== undefined) return (await this.#target?.read(path)) ?? null;
     const header = { ...file, clusterId };
     if (file.kind === 'backup') {
       if (file.last === 0) return encodeFile(header, slices(new StateMachine().startSnapshot(), 'none'));

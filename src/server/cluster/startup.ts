@@ -24,6 +24,7 @@ export async function joinOrBootstrap(
   { peers, join, learner, replace, peerName, dataDir, requireBootstrapMarker }: NodeConfig,
   node: Omit<ConstructorParameters<typeof Bootstrap>[0], 'peerName' | 'peers'>,
   onStage: (stage: FirstStage) => void,
+  findEarlierArchive: () => Promise<string | null>,
 ): Promise<InitialLog> {
   const { group, self, guard, logger } = node;
   const joinVia = (
@@ -40,8 +41,13 @@ export async function joinOrBootstrap(
   if (join !== null) return joinVia(join, replace, peerName === undefined ? undefined : [join]);
   const others = (peers ?? []).map(({ url }) => url).filter((url) => url !== self.url);
   const marker = joinPath(dataDir, BOOTSTRAP_MARKER);
-  if (requireBootstrapMarker && !existsSync(marker)) {
-    const remedy = `If all data directories are lost, mount them or restore a backup; to start an empty cluster, create the file ${marker} on every node and restart it`;
+  const isMarked = existsSync(marker);
+  const archive = isMarked || requireBootstrapMarker ? null : await findEarlierArchive();
+  if (!isMarked && (requireBootstrapMarker || archive !== null)) {
+    const remedy =
+      archive === null
+        ? `If all data directories are lost, mount them or restore a backup; to start an empty cluster, create the file ${marker} on every node and restart it`
+        : `A node of this name has written the backups in ${archive}. ${others.length > 0 && peerName === undefined ? 'If other members are running, replace it: kvorum serve --id <new id> --join <url> --replace <id>. ' : ''}If its cluster has lost all data, mount the data disk or run kvorum restore ${archive} --data-dir ${dataDir}; to start an empty cluster, create the file ${marker} or remove those backups, and restart this node`;
     if (peerName === undefined || others[0] === undefined)
       throw new RefusedError(`${dataDir} is empty, and this node may not bootstrap a cluster. ${remedy}`);
     return joinVia(others[0], null, others, remedy);
@@ -55,8 +61,8 @@ export async function joinOrBootstrap(
 }
 
 /** Call once the log exists. Until then, a node that restarts needs the marker again. */
-export async function removeBootstrapMarker({ dataDir, requireBootstrapMarker }: NodeConfig): Promise<void> {
-  if (requireBootstrapMarker) await rm(joinPath(dataDir, BOOTSTRAP_MARKER), { force: true });
+export async function removeBootstrapMarker(dataDir: string): Promise<void> {
+  await rm(joinPath(dataDir, BOOTSTRAP_MARKER), { force: true });
 }
 
 /**

@@ -54,6 +54,7 @@ describe('precedence of flags, variables and defaults', () => {
       snapshotEntries: 100_000,
       snapshotBytes: 64 * 2 ** 20,
       backupTo: null,
+      backupEncryptTo: null,
       backupEveryMs: 3_600_000,
       backupKeep: 24,
       backupLogEveryMs: 10_000,

@@ -26,6 +26,7 @@ import {
   readPassword,
   readPath,
   readBackupTarget,
+  readRecipients,
   readId,
   readHost,
   readHostPort,
@@ -85,6 +86,8 @@ export interface Config {
   readonly snapshotBytes: number;
   /** The directory or `s3://…` for scheduled backups; `null`: there are none. */
   readonly backupTo: string | null;
+  /** The public keys for backups; `null`: they are not encrypted. */
+  readonly backupEncryptTo: readonly string[] | null;
   readonly backupEveryMs: number;
   readonly backupKeep: number;
   readonly backupLogEveryMs: number;
@@ -162,6 +165,8 @@ export interface Setting<Value> {
   readonly defaultNote?: string;
   /** May be given as a file, and must never be shown. */
   readonly secret?: true;
+  /** A list with commas, to which a repeated flag or line adds. */
+  readonly repeats?: true;
   /** Present if the setting must be the same on every node: the consequence of a mismatch. */
   readonly otherwise?: string;
   /** Parses the value. Throws an {@link InvalidValue} that describes the valid values. */
@@ -438,7 +443,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
     flag: 'backup-to',
     argument: '<place>',
     description:
-      'Directory or s3://bucket/prefix for scheduled backups and the log between them. If several nodes share a target, only one of them writes to it. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE.',
+      'Directory or s3://bucket/prefix for scheduled backups and the log between them. If several nodes share a target, only one of them writes to it. The credentials for S3 come from the same places as in the AWS SDK.',
     defaultNote: 'none',
     read: readBackupTarget,
     costs: [
@@ -450,6 +455,16 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
         (change) => wasSet(change) && isSet(change),
       ),
     ],
+  },
+  backupEncryptTo: {
+    flag: 'backup-encrypt-to',
+    argument: '<recipient>',
+    description:
+      'Public key of age (age1…) to which scheduled backups, the archived log and downloaded backups are encrypted. Repeat it, or use commas, for several keys, each of which opens the files.',
+    defaultNote: 'none',
+    repeats: true,
+    read: readRecipients,
+    costs: [cost('security', 'is removed', 'new backups can be read without a key', isTurnedOff)],
   },
   backupEveryMs: {
     flag: 'backup-every',
@@ -507,14 +522,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Row<Config[Name]> } = 
     flag: 'require-backup-marker',
     argument: null,
     description:
-      'With --backup-to: write backups only while the location contains a file named "kvorum-backups", and otherwise raise an alarm. This detects storage that is not mounted or was emptied.',
+      'With --backup-to: never create the file "kvorum-backups", by which a node recognizes the location. This detects storage that is not mounted even when the node first uses it.',
     default: 'false',
     read: readSwitch,
     costs: [
       cost(
         'durability',
         'is turned off',
-        'backups to storage that is not mounted raise no alarm',
+        'a new node whose storage is not mounted raises no alarm',
         (change) => isTurnedOff(change) && hasBackups(change),
       ),
     ],

@@ -190,7 +190,7 @@ class FileReader implements ConfigFile {
       for (const line of this.#linesOf(resolve(this.#redisDirectory, value))) this.#addAclLine(line);
   }
 
-  #setOwn(directive: Directive, { flag, read, secret }: Setting<unknown>): void {
+  #setOwn(directive: Directive, { flag, read, secret, repeats }: Setting<unknown>): void {
     const { location, name, folder } = directive;
     const isOfRedis = RENAMED.has(name);
     const isSecretFile = secret === true && name === `${flag}-file`;
@@ -201,6 +201,8 @@ class FileReader implements ConfigFile {
     if (name === 'dir') text = this.#redisDirectory;
     else if (isSecretFile || read === readPath || read === readBackupTarget)
       text = pathIn(isOfRedis ? this.#redisDirectory : folder, text);
+    const earlier = repeats && this.values.get(flag);
+    if (earlier) text = `${earlier.text},${text}`;
     this.values.set(flag, {
       from: `${location}: ${name}`,
       text,

@@ -1,5 +1,6 @@
 /** Parsers for the values of settings and flags, and the errors that they throw. */
 import { existsSync } from 'node:fs';
+import { isRecipient } from '../../backup/identities.ts';
 import { isTarget, isUrl, NO_TARGET } from '../../backup/location.ts';
 import { isAddress, pathMistake, settingMistake } from '../../formats/typing-mistakes.ts';
 import { isValidId } from '../../raft/configuration.ts';
@@ -54,6 +55,22 @@ export function readBackupTarget(text: string): string {
   if (!isUrl(text)) return readPath(text);
   rejectMistake(text);
   return text;
+}
+
+export function readRecipients(text: string): string[] {
+  // An error about an invalid value would show it.
+  if (/AGE-SECRET-KEY/i.test(text))
+    throw new ConfigError(
+      '--backup-encrypt-to: this is a private key; use the public one, which age-keygen -y prints',
+    );
+  const recipients = text.trim().split(/[\s,]+/);
+  if (!recipients.every(isRecipient))
+    throw new InvalidValue(
+      'is not a complete public key of age; use what age-keygen -y prints, such as age1…',
+    );
+  if (new Set(recipients.map((each) => each.startsWith('age1pq1'))).size > 1)
+    throw new InvalidValue('mixes post-quantum keys with others, which age forbids; use one kind');
+  return [...new Set(recipients)];
 }
 
 export function readId(text: string): NodeId {

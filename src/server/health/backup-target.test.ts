@@ -8,16 +8,16 @@ import { temporaryDirectory } from '../../../test/support/temporary.ts';
 async function findingsWith(intercept: (call: Call) => boolean): Promise<string[]> {
   const bucket = await Bucket.start();
   bucket.intercept = intercept;
-  const findings = await examineBackupTarget('s3://bucket/shop', bucket.environment);
+  const findings = await examineBackupTarget('s3://bucket/shop');
   return findings.map(({ level, message }) => `${level}: ${message}`);
 }
 
 test('probing a directory neither creates it nor leaves a file behind', async () => {
   const root = temporaryDirectory();
-  expect(await examineBackupTarget(join(root, 'new/backups'), {})).toMatchObject([{ level: 'ok' }]);
+  expect(await examineBackupTarget(join(root, 'new/backups'))).toMatchObject([{ level: 'ok' }]);
   expect(readdirSync(root)).toEqual([]);
   writeFileSync(join(root, 'file'), '');
-  expect(await examineBackupTarget(join(root, 'file/backups'), {})).toMatchObject([{ level: 'error' }]);
+  expect(await examineBackupTarget(join(root, 'file/backups'))).toMatchObject([{ level: 'error' }]);
 });
 
 test.each<[string, (call: Call) => boolean]>([

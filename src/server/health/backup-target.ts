@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers';
 import { Readable } from 'node:stream';
 import { messageOf } from '../../common/errors.ts';
 import { isUrl, openTarget } from '../../backup/location.ts';
-import type { Environment, BackupTarget } from '../../backup/target.ts';
+import type { BackupTarget } from '../../backup/target.ts';
 import { temporaryName } from '../../wal/names.ts';
 import { type Finding, finding } from './finding.ts';
 
@@ -15,7 +15,7 @@ const PROBE_MS_MAX = 10_000;
 /** Probes in progress, by location. On a hung mount each new probe would block another thread. */
 const probes = new Map<string, Promise<Finding[]>>();
 
-export function examineBackupTarget(location: string, environment: Environment): Promise<Finding[]> {
+export function examineBackupTarget(location: string): Promise<Finding[]> {
   const failure = (reason: string): Finding[] => [
     {
       topic: 'backups',
@@ -26,7 +26,7 @@ export function examineBackupTarget(location: string, environment: Environment):
   ];
   const running =
     probes.get(location) ??
-    probe(location, environment)
+    probe(location)
       .catch((error: unknown) => failure(messageOf(error)))
       .finally(() => probes.delete(location));
   probes.set(location, running);
@@ -36,8 +36,8 @@ export function examineBackupTarget(location: string, environment: Environment):
   });
 }
 
-async function probe(location: string, environment: Environment): Promise<Finding[]> {
-  const target = await openTarget(isUrl(location) ? location : await nearestExisting(location), environment);
+async function probe(location: string): Promise<Finding[]> {
+  const target = await openTarget(isUrl(location) ? location : await nearestExisting(location));
   try {
     await writeAndRemove(target);
     const findings: Finding[] = [

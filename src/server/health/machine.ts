@@ -66,7 +66,7 @@ export async function examineMachine(config: Config, dataBytes: number): Promise
       'raise the limit (ulimit -n, LimitNOFILE of systemd), or lower --max-clients',
     ),
     ...warningsOf(config).map((message): Finding => ({ topic: 'settings', level: 'warning', message })),
-    ...(config.backupTo === null ? [] : await examineBackupTarget(config.backupTo, process.env)),
+    ...(config.backupTo === null ? [] : await examineBackupTarget(config.backupTo)),
   ];
 }
 

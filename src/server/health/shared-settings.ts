@@ -16,7 +16,8 @@ const SHARED = (Object.entries(SETTINGS) as [keyof Config, Setting<unknown>][]).
 /** Flags, each with the consequence of a mismatch. */
 type Flags = readonly Pick<Setting<unknown>, 'flag' | 'otherwise'>[];
 
-const OF_MEMBERS: Flags = SHARED.map(([, setting]) => setting);
+const ENCRYPTS = { flag: 'backup-encrypt-to', otherwise: 'some backups can be read without a key' };
+const OF_MEMBERS: Flags = [...SHARED.map(([, setting]) => setting), ENCRYPTS];
 /** A cluster cannot be added as a shard if these flags differ. */
 export const REQUIRED_SHARD_FLAGS: Flags = [
   SETTINGS.password,
@@ -27,6 +28,7 @@ export const SHARD_FLAGS: Flags = [
   ...REQUIRED_SHARD_FLAGS,
   { flag: 'proxy', otherwise: 'KEYS, SCAN and FLUSHALL cover all shards at one node, and one at the other' },
   { flag: 'backup-to', otherwise: 'a part of the keys may have no scheduled backups' },
+  ENCRYPTS,
 ];
 
 const ALWAYS_PRIMARY = 'always-primary';
@@ -47,6 +49,7 @@ export function sharedSettings(config: Config): string {
   const { clusterSecret, backupTo } = config;
   const proxy = forwardsRequests(config);
   told.push(`cluster-secret=${given(clusterSecret)} proxy=${proxy} backup-to=${given(backupTo)}`);
+  told.push(`${ENCRYPTS.flag}=${given(config.backupEncryptTo)}`);
   if (config.proxy) told.push(`${ALWAYS_PRIMARY}=true`);
   const marks = passwordMarks(config);
   return [...told, ...(marks.length === 0 ? [] : [`${PASSWORD_MARK}=${marks.join()}`])].join(' ');

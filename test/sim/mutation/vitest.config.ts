@@ -3,7 +3,10 @@
  * Vitest loads.
  */
 import { defineConfig, type ViteUserConfig } from 'vitest/config';
+import { hideAws } from '../../support/no-aws.ts';
 import { isMutated, mutated } from './mutate.ts';
+
+hideAws();
 
 const pathOf = (id: string): string => id.split('?')[0] ?? '';
 

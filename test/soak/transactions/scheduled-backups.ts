@@ -6,6 +6,7 @@
 import { linkSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { foldersIn } from '../../support/archive-folders.ts';
 import { Archive } from '../../../src/backup/archive.ts';
 import { timeText } from '../../../src/backup/catalogue.ts';
 import { completeTimeOf } from '../../../src/backup/complete-time.ts';
@@ -108,7 +109,7 @@ export class ScheduledBackups {
 
 /** Hard links are enough, because no file is changed in place. */
 function linkArchive(from: string, to: string): void {
-  for (const folder of readdirSync(from)) {
+  for (const folder of foldersIn(from)) {
     mkdirSync(join(to, folder), { recursive: true });
     const link = (name: string): void => {
       try {

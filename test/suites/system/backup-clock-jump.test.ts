@@ -2,6 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { foldersIn } from '../../support/archive-folders.ts';
 import { Processes } from '../../support/faults/processes.ts';
 import { urlOf } from '../../support/nodes/cluster.ts';
 import { kvorum } from '../../support/processes.ts';
@@ -45,7 +46,7 @@ test('later writes are restored and reported, and no key of the other shard expi
   // With a shard's first clock reading, the reported time falls back to that of its last file for a moment.
   const hasReading = (folder: string) =>
     readdirSync(join(archive, folder)).some((name) => name.endsWith('.clock'));
-  await until('both shards to archive a clock reading', () => readdirSync(archive).every(hasReading));
+  await until('both shards to archive a clock reading', () => foldersIn(archive).every(hasReading));
   await until('the archives to catch up', async () => (await listed()) > writtenAt);
   await machines.halt();
   const lostAt = Date.now();

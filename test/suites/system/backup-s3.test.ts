@@ -1,61 +1,31 @@
 /** Backups in S3, against `rclone serve s3` on loopback, which checks signatures. */
-import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { load, withTarget } from '../../../src/backup/load.ts';
 import { PART_BYTES } from '../../../src/backup/s3/s3-target.ts';
-import { present } from '../../support/tools.ts';
-import { freePort } from '../../support/ports.ts';
-import { kvorum, Program } from '../../support/processes.ts';
-import { folder, ioredisOf, stopAfterTest } from '../../support/resources.ts';
+import { HAS_S3_SERVER, s3 } from '../../support/s3-server.ts';
+import { kvorum } from '../../support/processes.ts';
+import { ioredisOf } from '../../support/resources.ts';
 import { retryTransient, until } from '../../support/wait.ts';
 import { archived, restored, started } from '../../support/backups.ts';
 
 vi.setConfig({ testTimeout: 300_000 });
-
-const found = String(spawnSync('rclone', ['serve', 's3', '--help']).stdout).includes('--auth-key');
-
-/**
- * Prepares an S3 server with the bucket `bucket`, and points the AWS environment variables at it. `start`
- * resolves to the running server.
- */
-async function s3(): Promise<{ bucket: string; start: () => Promise<Program> }> {
-  const root = folder();
-  mkdirSync(join(root, 'bucket'));
-  const url = `http://127.0.0.1:${await freePort()}`;
-  const variables = {
-    AWS_ENDPOINT_URL_S3: url,
-    AWS_ACCESS_KEY_ID: 'key',
-    AWS_SECRET_ACCESS_KEY: 'secret',
-    AWS_SESSION_TOKEN: '',
-    AWS_REGION: 'us-east-1',
-  };
-  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
-  onTestFinished(() => void vi.unstubAllEnvs());
-  const start = async (): Promise<Program> => {
-    const flags = ['--addr', new URL(url).host, '--auth-key', 'key,secret', '--config', ''];
-    const server = stopAfterTest(new Program('rclone', ['serve', 's3', root, ...flags]));
-    await until('the S3 server', async () => (await fetch(url).catch(() => null)) !== null);
-    return server;
-  };
-  return { bucket: join(root, 'bucket'), start };
-}
 
 async function* breaking(first: Buffer): AsyncGenerator<Buffer> {
   yield first;
   throw new Error('broken');
 }
 
-describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
+describe.runIf(HAS_S3_SERVER)('S3', () => {
   test('uploads large files in parts, paginates long listings, and reports invalid settings', async () => {
     const { bucket, start } = await s3();
     mkdirSync(join(bucket, 'many'));
     for (let at = 0; at < 1100; at++) writeFileSync(join(bucket, 'many', `${at}`), '');
     await start();
-    await withTarget('s3://bucket', process.env, async (target) => {
+    await withTarget('s3://bucket', async (target) => {
       expect(new Set(await target.list('many/')).size).toBe(1100);
       const content = randomBytes(2 * PART_BYTES + 5);
       await target.write('large', [content]);
@@ -66,10 +36,9 @@ describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
       await expect(target.write('large', breaking(content))).rejects.toThrow('broken');
       expect(await target.read('large')).toBeNull();
     });
-    await expect(
-      load('s3://bucket', null, { ...process.env, AWS_SECRET_ACCESS_KEY: 'wrong' }),
-    ).rejects.toThrow('SignatureDoesNotMatch');
-    await expect(load('s3://other', null, process.env)).rejects.toThrow('NoSuchBucket');
+    await expect(load('s3://other', null)).rejects.toThrow('NoSuchBucket');
+    vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'wrong');
+    await expect(load('s3://bucket', null)).rejects.toThrow('SignatureDoesNotMatch');
   });
 
   test('an undo reads the archive from a bucket', async () => {
@@ -114,7 +83,7 @@ describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
     const listing = await kvorum('backup', 'list', target);
     const backups = listing.match(/\S+\.backup/g)!;
     expect(backups).toHaveLength(1);
-    expect((await load(listing.split('\n')[0] + backups[0], null, process.env)).store.size).toBe(0);
+    expect((await load(listing.split('\n')[0] + backups[0], null)).store.size).toBe(0);
     const next = await restored(target);
     expect(await retryTransient(() => ioredisOf(next.node).get('key'))).toBe('in the outage, and at the end');
   });

@@ -123,7 +123,7 @@ test('each of 20 backups taken under load restores consistent balances, users an
   for (const [at, transfers] of acknowledged.entries()) {
     const dataDir = join(files, `${at}`);
     const config = readConfig({ dataDir, port: '0', httpPort: `${place.httpPort}`, logLevel: 'error' }, {});
-    const { store } = await load(`${dataDir}.backup`, null, {});
+    const { store } = await load(`${dataDir}.backup`, null);
     await restoreInto(dataDir, store, { id: config.id, url: urlOf(place) });
     const server = await startServer(config);
     try {
@@ -155,7 +155,7 @@ test('archiving continues after the archiving node is killed, and a point-in-tim
   const next = await restored(target, '--until', new Date(second).toISOString().replace('.000', ''));
   expect(await bank.audit(next.node)).toBe(transfers);
   expect(await kvorum('backup', 'verify', target)).toMatch(/keys +0,/);
-  expect(readdirSync(target)).toEqual([(await cluster.status(survivor))!.clusterId]);
+  expect(readdirSync(target)).toEqual([(await cluster.status(survivor))!.clusterId, 'kvorum-backups']);
   expect(readdirSync(target)).not.toContain((await next.cluster.status(next.node))!.clusterId);
   for (const node of cluster.nodes) await cluster.kill(node);
   for (const id of ['n2', 'n3']) await next.cluster.join(id, next.node);
@@ -193,7 +193,7 @@ test('restores from files, pipes and snapshots, and rejects truncated backups an
 
   await client.save();
   const snapshot = readdirSync(node.directory).find((name) => name.endsWith('.kvsnap'))!;
-  expect((await load(join(node.directory, snapshot), null, {})).store.peek('key')).toBe('value');
+  expect((await load(join(node.directory, snapshot), null)).store.peek('key')).toBe('value');
 });
 
 test('a node exits with 0 while a file operation in --backup-to hangs', async () => {

@@ -134,7 +134,7 @@ describe.runIf(canOperate())('kvorum apply with one node', STEP, () => {
     await expect.poll(() => onMachine('cat /run/methods'), PATIENTLY).toBe('');
     await operator.type('cp -r cluster bucket; echo backup-to s3://bucket >bucket/operator/n1.conf');
     const apply = (keys: string, flags = '') =>
-      operator.type(`printf '%s\\n' AWS_ENDPOINT_URL=http://127.0.0.1:9000 AWS_SHARED_CREDENTIALS_FILE=${keys} >bucket/operator/kvorum.env
+      operator.type(`printf '%s\\n' AWS_ENDPOINT_URL=http://127.0.0.1:9000 AWS_EC2_METADATA_DISABLED=true AWS_SHARED_CREDENTIALS_FILE=${keys} >bucket/operator/kvorum.env
         kvorum apply --dir bucket ${flags}`);
     await expect(apply('/srv/keys')).rejects.toThrow(/EACCES.*No node was changed/s);
     await expect(apply('/srv/keys', '--dry-run')).rejects.toThrow('EACCES');
@@ -146,18 +146,21 @@ describe.runIf(canOperate())('kvorum apply with one node', STEP, () => {
     expect(await onMachine('sort -u /run/methods')).toContain('PUT');
   });
 
-  test('restores the node on a machine that has only its backups', async () => {
+  test('restores the node on a machine that has only its encrypted backups', async () => {
     const redis = (command: string) =>
       operator.typeOnSite(
         `. cluster/operator/env; redis-cli --tls --cacert cluster/operator/ca.crt -h ${HOST} -p 6380 ${command}`,
       );
+    await operator.type('kvorum init --new-backup-key; kvorum apply');
     await redis('SET order paid');
     const now = Date.now();
     const end = async () =>
       JSON.parse(await onMachine('kvorum backup list --json')).archives[0].completeUntil;
     await expect.poll(end, PATIENTLY).toBeGreaterThan(now);
     await onMachine('systemctl stop kvorum; rm -r /etc/kvorum /var/lib/kvorum');
-    expect(await operator.type('rm cluster/operator/n1.conf; kvorum apply --restore')).toContain('Ready');
+    await operator.type('rm cluster/operator/n1.conf; mv cluster/operator/backup.key .');
+    await expect(operator.type('kvorum apply --restore')).rejects.toThrow('backup.key is missing');
+    expect(await operator.type('mv backup.key cluster/operator; kvorum apply --restore')).toContain('Ready');
     expect(await redis('GET order')).toBe('paid');
     expect(await operator.type('kvorum apply')).not.toContain('installing');
   });

@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { foldersIn } from '../../../support/archive-folders.ts';
 import { open } from '../../../../src/embedded/index.ts';
 import { Cluster, type NodeProcess, request, urlOf } from '../../../support/nodes/cluster.ts';
 import { Sharded } from '../../../support/nodes/sharded.ts';
@@ -169,7 +170,7 @@ test('a backup taken during a migration, and the archives at a later point in ti
   expect(listed).not.toContain('has no backup');
   for (const sources of [
     ['main', 's2'].map((name) => [path(`all/${name}.backup`)]),
-    readdirSync(path('archive')).map((id) => [path(`archive/${id}`), '--until', moment]),
+    foldersIn(path('archive')).map((id) => [path(`archive/${id}`), '--until', moment]),
   ])
     expect(await contentOf(...(await restored(...sources)))).toEqual(COUNTED);
 });

@@ -69,6 +69,9 @@ export const SERVER_STEPS: readonly (Step | StepElsewhere)[] = [
   },
   { entry: "Raise your clients' reply timeout", test: 'test/suites/upgrade/ioredis.slow.test.ts' },
   { entry: 'Make a [reverse proxy between nodes]', test: 'src/transport/channel.test.ts' },
+  { entry: 'To start a node afresh', test: 'test/suites/integration/lost-disk.test.ts' },
+  { entry: 'After you empty a backup location', test: 'src/server/backup/schedule.test.ts' },
+  { entry: 'Unset `AWS_PROFILE`', test: 'src/backup/s3/credentials.test.ts' },
   { entry: 'Event ids end in', test: 'src/client/cluster/users.test.ts' },
   {
     entry: 'An empty `KVORUM_` variable is an error',

@@ -1,0 +1,45 @@
+/** Tells a node that has lost its disk from a new one: the backup location has an archive that it wrote. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { Archive, CLUSTER_ID } from '../../backup/archive.ts';
+import type { BackupTarget } from '../../backup/target.ts';
+import { within } from '../../backup/within.ts';
+import { messageOf } from '../../common/errors.ts';
+import { nodeNameOf } from '../reports/node-name.ts';
+
+/** A running writer renews its status within this many of its rounds. */
+const RENEWAL_ROUNDS = 1.5;
+const RENEWAL_MS_MAX = 30_000;
+/** A location that hangs for longer does not keep a new cluster from starting. It raises an alarm later. */
+const READ_MS_MAX = 10_000;
+const POLL_MS = 250;
+
+/** Resolves to the path of such an archive, or to `null`. Never rejects. */
+export async function findEarlierArchive(
+  target: BackupTarget,
+  id: string,
+  logger: Logger,
+): Promise<string | null> {
+  /** Another cluster or shard in the location may have a node of the same name. */
+  const isAbandoned = async (archive: Archive): Promise<boolean> => {
+    const status = await within(READ_MS_MAX, archive.readWriterStatus());
+    if (status === null || nodeNameOf(status.node) !== nodeNameOf(id)) return false;
+    const waitMs = Math.min(RENEWAL_MS_MAX, status.writtenAt + RENEWAL_ROUNDS * status.everyMs - Date.now());
+    if (waitMs > 0) logger.info(`checking whether a running node of the same name writes to ${archive.path}`);
+    for (const end = performance.now() + waitMs; performance.now() < end;) {
+      await sleep(POLL_MS);
+      if ((await within(READ_MS_MAX, archive.readWriterStatus()))?.writtenAt !== status.writtenAt)
+        return false;
+    }
+    return (await archive.catalogue()).backups.length > 0;
+  };
+  try {
+    const ids = (await within(READ_MS_MAX, target.list(''))).filter((name) => CLUSTER_ID.test(name));
+    const archives = ids.map((clusterId) => new Archive(target, clusterId));
+    const verdicts = await Promise.all(archives.map(isAbandoned));
+    return archives.find((_, at) => verdicts[at])?.path ?? null;
+  } catch (error) {
+    logger.warn(`--backup-to could not be checked for an earlier cluster of this node: ${messageOf(error)}`);
+    return null;
+  }
+}
