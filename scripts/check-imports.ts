@@ -53,7 +53,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   server: {
     imports: ['raft', 'store', 'formats', 'time', 'memory', 'wal', 'transport', 'files', 'backup'],
     typesOf: [],
-    modules: ['common/errors.ts', 'common/frame.ts', 'common/hidden-cluster.ts'],
+    modules: ['common/errors.ts', 'common/frame.ts', 'common/hidden-cluster.ts', 'resp-client/reply.ts'],
   },
   files: {
     imports: ['store', 'time', 'memory', 'wal', 'formats'],
@@ -145,7 +145,7 @@ const SERVER_ORDER: readonly string[] = [
   'shards shards/map shards/migration shards/proxy shards/shards.ts shards/admin',
   'cluster backup',
   'commands clients links sentinel',
-  'http watch api metrics console',
+  'http watch api upstash metrics console',
   'node',
   'server.ts testing',
 ].flatMap((group) => group.split(' '));

@@ -48,6 +48,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
   'src/server/engine/': { parts: [...SIMULATORS, 'system-clients', 'system-memory', 'checks'] },
   'src/server/health/': { parts: ['system-monitoring', 'system-members'] },
   'src/server/http/': { parts: ['system-http'] },
+  'src/server/upstash/': { parts: ['libraries'] },
   'src/server/locks/': { parts: ['sim-nodes', 'system-http'] },
   'src/server/metrics/': { parts: ['system-monitoring'] },
   'src/server/links/': { parts: ['system-gateway', 'libraries-gateway', 'sim-scenarios'] },

@@ -106,7 +106,8 @@ function nodeOf({ caller, logs }: SupervisorProcess, id: string, ports: Ports): 
 }
 
 function addressesOf({ port, httpPort }: Ports): Addresses {
-  return { url: `redis://${HOST}:${port}`, host: HOST, port, httpUrl: `http://${HOST}:${httpPort}` };
+  const httpUrl = `http://${HOST}:${httpPort}`;
+  return { url: `redis://${HOST}:${port}`, host: HOST, port, httpUrl, upstashUrl: `${httpUrl}/upstash` };
 }
 
 function checkOptions(options: ServerOptions, names: readonly string[]): void {

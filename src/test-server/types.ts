@@ -18,6 +18,8 @@ export interface Addresses {
   readonly port: number;
   /** For `connect()` and the HTTP API. */
   readonly httpUrl: string;
+  /** For `@upstash/redis` and the libraries that use it. Any token is accepted. */
+  readonly upstashUrl: string;
 }
 
 /** One process of `kvorum serve`. */
@@ -60,7 +62,7 @@ export interface TestService extends Addresses, AsyncDisposable {
    * Returns the address of a `kvorum gateway`, which the first call starts. Its Redis clients see the loss of
    * a node only as a pause.
    */
-  gateway(): Promise<Omit<Addresses, 'httpUrl'>>;
+  gateway(): Promise<Pick<Addresses, 'url' | 'host' | 'port'>>;
   /** Kills all nodes, and deletes their data. This also happens when the test's process ends. */
   close(): Promise<void>;
 }

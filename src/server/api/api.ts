@@ -105,6 +105,12 @@ export class Api {
     });
   }
 
+  /** Rejects the request while this node has no store. */
+  get services(): ApiServices {
+    if (this.#services === null) throw new HttpError(503, 'CLUSTERDOWN', this.#options.waiting());
+    return this.#services;
+  }
+
   /** Estimated memory of the sorted indexes of keys. */
   get keyIndexBytes(): number {
     return this.#orders.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -137,6 +143,7 @@ export class Api {
       longResponses,
       memory: this.#memory,
       lockRequests: { waiting: 0, max: Math.min(LOCK_REQUESTS_MAX, Math.floor(this.#connectionsMax / 2)) },
+      subscribers: { count: 0 },
       longRequestsMax: Math.floor(LONG_REQUESTS_SHARE * this.#connectionsMax),
       streams: new Streams(keys, () => upToDate(engine, 'lease'), longResponses),
     };
@@ -159,10 +166,7 @@ export class Api {
         exposeHeadRoute: false,
         config: { ownGuard: true, problems: true, numberArguments, audit },
         handler: async (request, reply) => {
-          const serveCaller = (caller: Caller): Promise<unknown> => {
-            if (this.#services === null) throw new HttpError(503, 'CLUSTERDOWN', options.waiting());
-            return serve(caller, this.#services);
-          };
+          const serveCaller = (caller: Caller): Promise<unknown> => serve(caller, this.services);
           if (route.method !== 'GET' && route.method !== 'HEAD')
             return serveInEngine(options, request, reply, proof, serveCaller);
           const caller = await callerOf(options, request, reply, allowsStale({ request }) ? null : proof);

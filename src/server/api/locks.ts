@@ -12,7 +12,7 @@ import { lockWaiterBytes } from '../locks/lock-waiter.ts';
 import { strictObject } from '../json/validation.ts';
 import { admitCall, type Arguments, LEASE, option, runCall, TOKEN } from './coordination.ts';
 import { RAW_TYPE } from './read-key.ts';
-import { type ApiServices, reserveMemory, type Route } from './route.ts';
+import { type ApiServices, freeLongRequests, reserveMemory, type Route } from './route.ts';
 import { BYTES, DATABASE, having, IDEMPOTENCY, listOf, OF_WRITES, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
 import { limitParts } from '../../store/limit-errors.ts';
@@ -201,13 +201,10 @@ async function itemsOf(caller: Caller, name: Json): Promise<Json[] | null> {
 }
 
 /** Waiting requests are limited, so that connections and memory remain for renewals and releases. */
-async function waitFor(
-  caller: Caller,
-  { memory, lockRequests, longRequestsMax, streams }: ApiServices,
-  items: Arguments,
-): Promise<Json> {
+async function waitFor(caller: Caller, services: ApiServices, items: Arguments): Promise<Json> {
+  const { memory, lockRequests } = services;
   const call = await admitCall(caller, items);
-  const requestsMax = Math.min(lockRequests.max, longRequestsMax - streams.watchers);
+  const requestsMax = Math.min(lockRequests.max, lockRequests.waiting + freeLongRequests(services));
   if (lockRequests.waiting >= requestsMax)
     throw new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.lockRequests, requestsMax));
   const bytes = REQUEST_BYTES + lockWaiterBytes(call.args);

@@ -21,8 +21,18 @@ export interface ApiServices extends Keys {
   readonly streams: Streams;
   /** How many requests wait for a lock, and how many may. */
   readonly lockRequests: { waiting: number; readonly max: number };
-  /** How many connections those requests and the watchers may hold together. */
+  readonly subscribers: { count: number };
+  /** How many connections those requests, the subscribers and the watchers may hold together. */
   readonly longRequestsMax: number;
+}
+
+export function freeLongRequests({
+  longRequestsMax,
+  lockRequests,
+  subscribers,
+  streams,
+}: ApiServices): number {
+  return longRequestsMax - lockRequests.waiting - subscribers.count - streams.watchers;
 }
 
 export interface Route {

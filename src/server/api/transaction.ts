@@ -186,12 +186,20 @@ function conditionOf(given: GivenCondition, at: number): Condition {
 
 function callFrom(caller: Caller, items: readonly unknown[]): Call {
   const args = items.map((item) => bytesFrom(item, NO_BASE64));
+  const call = transactionCallOf(caller, args);
+  const { mode } = caller.request.body as Body;
+  if (mode === 'preview' && (!hasKeys(call.command) || call.command.runsScripts === true))
+    throw invalidRequest(
+      `the mode ${mode} takes only commands on keys, and no scripts: ${call.command.name}`,
+    );
+  return call;
+}
+
+/** Rejects the request unless the command may be part of a transaction. */
+export function transactionCallOf(caller: Caller, args: readonly string[]): Call {
   const command = resolve(args);
   if (typeof command === 'string') rejectHttpRequest(caller, command);
   checkSelect(caller, command, args);
-  const { mode } = caller.request.body as Body;
-  if (mode === 'preview' && (!hasKeys(command) || (command.kind === 'data' && command.runsScripts === true)))
-    throw invalidRequest(`the mode ${mode} takes only commands on keys, and no scripts: ${command.name}`);
   if (command.kind === 'pure') return { command: command.call, args };
   if (command.kind === 'data' && !command.flags.includes('no_multi')) return { command, args };
   return rejectHttpRequest(caller, `ERR '${command.name}' can't be part of a transaction over HTTP`);

@@ -58,7 +58,8 @@ function typed(text: string, type: unknown): unknown {
     : text;
 }
 
-function decoded(text: string): string {
+/** Returns the bytes that a part of a URL stands for. */
+export function decoded(text: string): string {
   return text.replace(/%([\da-f]{2})?/gi, (_all, hex: string | undefined) => {
     if (hex === undefined) throw invalidRequest('the URL has a % without two hex digits; write a % as %25');
     return String.fromCharCode(Number.parseInt(hex, 16));

@@ -12,6 +12,7 @@ import { MergedWatcher } from './merged-watcher.ts';
 import { KeyOwners } from './owners.ts';
 import {
   type ApiServices,
+  freeLongRequests,
   mayRead,
   readFilterFor,
   requireReadableStore,
@@ -153,7 +154,7 @@ function permittedInterest(
 
 /** Rejects the request unless the node has room for another watcher, which takes `bytes`. */
 function admit({ reply }: Caller, services: ApiServices, countMax: number, bytes: number): void {
-  const watchersMax = Math.min(countMax, services.longRequestsMax - services.lockRequests.waiting);
+  const watchersMax = Math.min(countMax, services.streams.watchers + freeLongRequests(services));
   if (services.streams.watchers >= watchersMax)
     throw new HttpError(503, ...limitParts(NODE_LIMIT_ERRORS.watchers, watchersMax));
   requireReadableStore(services);
@@ -185,7 +186,7 @@ function gone(id: string | null): HttpError {
   );
 }
 
-function beginStream(reply: FastifyReply): ServerResponse {
+export function beginStream(reply: FastifyReply): ServerResponse {
   // `x-accel-buffering` keeps nginx from buffering events.
   const response = takeOver(
     reply.headers({

@@ -103,12 +103,17 @@ export class Identity implements ClientIdentity, Requester {
       this.#logDenial({ reason: 'auth', context, object: command, user: name });
       return false;
     }
+    this.authenticateAs(user, password);
+    this.#earlyCredentials = port.engine.caughtUp ? null : { name, password };
+    return true;
+  }
+
+  /** The password must have been checked. */
+  authenticateAs(user: User, password: string | null): void {
     this.#setUser(user);
     this.credential = credentialOf(user, password, false);
     this.#pendingCheck = null;
-    this.#earlyCredentials = port.engine.caughtUp ? null : { name, password };
     this.authenticated = true;
-    return true;
   }
 
   /**

@@ -6,7 +6,7 @@
  * A page of another site can't send such requests for its visitor: a browser sends a CORS preflight before it
  * posts JSON to another site, and a node never approves it.
  */
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { acceptsFrames, MERGED_COMMAND } from '../../common/frame.ts';
 import type { Call } from '../../store/command.ts';
 import type { Users } from '../access/users.ts';
@@ -64,18 +64,27 @@ export function addCommandEndpoint(
           result: await submitTransaction(caller, admitMerged(caller, args, key)),
         }));
       const command = resolve(args);
-      const serve = async (caller: Caller): Promise<{ result: Json }> => {
-        if (typeof command === 'string') rejectHttpRequest(caller, command);
-        return { result: await run(caller, command, args) };
-      };
-      if (typeof command !== 'string' && command.kind === 'data')
-        return serveInEngine(options, request, reply, 'lease', serve);
-      const readsState = typeof command !== 'string' && command.kind !== 'pure';
-      const caller = await callerOf(options, request, reply, readsState ? 'lease' : null);
-      return caller === null ? reply : serve(caller);
+      return serveCommand(options, request, reply, command, async (caller) => ({
+        result: await runCommand(caller, command, args),
+      }));
     });
     done();
   });
+}
+
+/** Admits the request of one command, with the proof that it needs. `command`: or the error in its place. */
+export async function serveCommand(
+  options: UserRouteOptions,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  command: Command | string,
+  serve: (caller: Caller) => Promise<unknown>,
+): Promise<unknown> {
+  if (typeof command !== 'string' && command.kind === 'data')
+    return serveInEngine(options, request, reply, 'lease', serve);
+  const readsState = typeof command !== 'string' && command.kind !== 'pure';
+  const caller = await callerOf(options, request, reply, readsState ? 'lease' : null);
+  return caller === null ? reply : serve(caller);
 }
 
 function argumentsOf(body: unknown): readonly string[] {
@@ -84,7 +93,12 @@ function argumentsOf(body: unknown): readonly string[] {
   return body.map((item) => bytesFrom(item, NO_ARGUMENTS));
 }
 
-async function run(caller: Caller, command: Command, args: readonly string[]): Promise<Json> {
+export async function runCommand(
+  caller: Caller,
+  command: Command | string,
+  args: readonly string[],
+): Promise<Json> {
+  if (typeof command === 'string') rejectHttpRequest(caller, command);
   const { engine, users } = caller;
   checkPermissions(caller, command, args);
   if (command.kind === 'pure') {

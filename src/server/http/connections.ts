@@ -15,8 +15,9 @@ import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 /** Prefix of the routes between nodes. */
 export const NODE_PATH = '/raft/';
-/** Watchers, and requests that wait for a lock. */
-const LONG_LIVED = /^\/v1\/(?:watch|locks\/.*[?&]wait=)/;
+export const UPSTASH_PATH = '/upstash';
+/** Watchers, subscribers, and requests that wait for a lock. */
+const LONG_LIVED = /^\/(?:v1\/watch|v1\/locks\/.*[?&]wait=|upstash\/p?subscribe\/)/i;
 
 interface Use {
   /** Requests in flight. */

@@ -28,7 +28,7 @@ export function admitMerged(caller: Caller, merged: readonly string[], key: stri
   if (!keepsReply(calls, FORMAT_OF.mergedCalls))
     throw invalidRequest(`${MERGED_COMMAND} takes only commands whose replies can be stored`);
   // A transaction across shards stores no more than one reply's worth.
-  if (caller.shards?.isSharded === true && hasSeveralSlots(calls))
+  if (spansSlots(caller, calls))
     throw invalidRequest(`with several shards, the keys of ${MERGED_COMMAND} must be in one slot`);
   for (const { command, args } of calls) checkPermissions(caller, command, args);
   for (const { command, args } of calls) show(caller, command, args);
@@ -39,11 +39,21 @@ export function admitMerged(caller: Caller, merged: readonly string[], key: stri
 function callOf(args: readonly string[]): Call {
   const command = resolve(args);
   if (typeof command === 'string') throw invalidRequest(command);
-  if (command.kind !== 'data' || !hasKeys(command) || command.flags.includes('no_multi'))
+  if (command.kind !== 'data' || !isOnKeys(command))
     throw invalidRequest(`${MERGED_COMMAND} takes only commands on keys: ${command.name}`);
   return { command, args };
 }
 
-function hasSeveralSlots(calls: readonly Call[]): boolean {
+function isOnKeys(command: Call['command']): boolean {
+  return hasKeys(command) && !command.flags.includes('no_multi');
+}
+
+export function canMerge(call: Call): boolean {
+  return isOnKeys(call.command) && keepsReply([call], FORMAT_OF.mergedCalls);
+}
+
+/** Whether the calls use several slots of a cluster with shards. */
+export function spansSlots({ shards }: Caller, calls: readonly Call[]): boolean {
+  if (shards?.isSharded !== true) return false;
   return footprintOf({ kind: 'transaction', calls, watches: [] }, footprint).slot === SEVERAL_SLOTS;
 }

@@ -7,12 +7,12 @@ import { systemClock } from '../clock.ts';
 import { drain } from '../sockets/drain.ts';
 import { fail } from '../json/http-failure.ts';
 import { sentBytes } from '../sockets/sent-bytes.ts';
-import { NODE_PATH } from './connections.ts';
+import { NODE_PATH, UPSTASH_PATH } from './connections.ts';
 
-const API_PATH = '/v1/';
+const API = /^\/(?:v1\/|upstash)/;
 const STATUS_PATH = '/v1/status';
 /** Their clients resume at another node. */
-const ENDLESS = /^\/v1\/watch/;
+const ENDLESS = /^\/(?:v1\/watch|upstash\/p?subscribe\/)/i;
 /** These requests may wait for long, and carry no message. */
 const WAITING = /^\/v1\/(?:locks|cluster|shards|snapshot|console)/;
 
@@ -31,7 +31,7 @@ export class OpenResponses {
       open.delete(this);
     }
     app.addHook('onRequest', ({ url }, reply, next) => {
-      if (this.#isStopping && url.startsWith(API_PATH) && url !== STATUS_PATH) return reject(reply);
+      if (this.#isStopping && API.test(url) && url !== STATUS_PATH) return reject(reply);
       if (!reply.raw.closed) open.add(reply.raw.on('close', onClose));
       next();
     });
@@ -72,14 +72,16 @@ function reject(reply: FastifyReply): void {
   fail(reply, 503, 'CLUSTERDOWN', 'the node is shutting down; use another node');
 }
 
-/** A shared request sends its first replies while other commands still run. */
+/** A shared request or a pipeline sends its first replies while other commands still run. */
 function isRunningWrite({ req, headersSent, writableEnded }: ServerResponse): boolean {
-  const isAnswered = acceptsFrames(req.headers) ? writableEnded : headersSent;
+  const hasSeveral = acceptsFrames(req.headers) || req.url?.startsWith(UPSTASH_PATH) === true;
+  const isAnswered = hasSeveral ? writableEnded : headersSent;
   return !isAnswered && req.complete && mayPublish(req);
 }
 
 function mayPublish({ method, url = '' }: IncomingMessage): boolean {
-  return method !== 'GET' && url.startsWith(API_PATH) && !WAITING.test(url);
+  if (url.startsWith(UPSTASH_PATH)) return !ENDLESS.test(url);
+  return method !== 'GET' && API.test(url) && !WAITING.test(url);
 }
 
 /**

@@ -11,6 +11,8 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** The headers that the route reads, if they are not in its schema. */
     readonly headers?: readonly string[];
+    /** Whether the route reads every parameter of the query, without a schema. */
+    readonly readsQuery?: boolean;
   }
 }
 
@@ -53,8 +55,13 @@ function unusedHeader({ method, routeOptions }: FastifyRequest, name: string, re
 }
 
 /** A route with a schema for its query checks it itself. Clients add `db` to all of their requests. */
-function unusedParameter({ method, query, routeOptions: { url, schema } }: FastifyRequest): string | null {
-  if (schema?.querystring !== undefined || url?.startsWith(NODE_PATH) === true) return null;
+function unusedParameter({
+  method,
+  query,
+  routeOptions: { url, schema, config },
+}: FastifyRequest): string | null {
+  if (schema?.querystring !== undefined || config.readsQuery === true || url?.startsWith(NODE_PATH) === true)
+    return null;
   const name = Object.keys(query as object).find((each) => each !== 'db');
   if (name === undefined) return null;
   const remedy = name === 'lock' || name === 'token' ? FOR_CONDITIONS : 'see /docs for its parameters';

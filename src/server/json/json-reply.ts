@@ -23,7 +23,7 @@ const ELEMENT_BYTES = 16;
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
 /** Makes a value that `JSON.stringify` writes as the given text. TypeScript does not declare it. */
-const { rawJSON } = JSON as JSON & { rawJSON: (text: string) => Json };
+export const rawJSON: (text: string) => Json = (JSON as JSON & { rawJSON: (text: string) => Json }).rawJSON;
 
 /** An error reply: its first word and the rest. */
 export interface ReplyError {
@@ -37,13 +37,15 @@ const SHARED_STRING_BYTES_MIN = 4 * 1024 + 1;
 /** A byte string that is converted only when `JSON.stringify` writes it. */
 class LazyText {
   readonly #bytes: string;
+  readonly #textOf: (bytes: string) => Json;
 
-  constructor(bytes: string) {
+  constructor(bytes: string, textOf: (bytes: string) => Json) {
     this.#bytes = bytes;
+    this.#textOf = textOf;
   }
 
   toJSON(): Json {
-    return jsonText(this.#bytes);
+    return this.#textOf(this.#bytes);
   }
 }
 
@@ -131,7 +133,7 @@ export class JsonReply extends TreeReply<Json> {
       if (!this.#tooLong) this.strings.push(value);
       this.add({ bytes: value.length });
     } else if (this.#reserve(value))
-      this.add(isShared ? (new LazyText(value) as unknown as Json) : jsonText(value));
+      this.add(isShared ? (new LazyText(value, this.textOf) as unknown as Json) : this.textOf(value));
     if (isShared) this.sharedBytes += this.#bytes - before;
   }
 
@@ -140,6 +142,10 @@ export class JsonReply extends TreeReply<Json> {
     if (!Number.isFinite(value)) this.add(this.#tagged('double', doubleText(value)));
     // JavaScript would round the last digits, which matters to a client that parses them as an integer.
     else this.add(size > Number.MAX_SAFE_INTEGER && size <= WHOLE_MAX ? rawJSON(doubleText(value)) : value);
+  }
+
+  protected textOf(this: void, bytes: string): Json {
+    return jsonText(bytes);
   }
 
   protected complete(reply: Json): void {

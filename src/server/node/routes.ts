@@ -46,6 +46,7 @@ import { addGate } from '../http/gate.ts';
 import { deferDuringBursts, listen } from '../http/listen.ts';
 import { addLoginsRoute } from '../http/logins-route.ts';
 import { reportLimits } from '../http/limit-report.ts';
+import { addUpstashRoutes } from '../upstash/routes.ts';
 import { FORWARD_RPC, GROUP, type NodeParts } from './parts.ts';
 
 export async function listenToHttp(
@@ -79,6 +80,7 @@ export async function listenToHttp(
   const forUsers = { users: parts.users, maxRequestBytes, tls, target, waiting };
   addCommandEndpoint(parts.http, forUsers, clientOf);
   const api = new Api(parts.http, forUsers, longResponses, parts.clientMemory, connectionsMax);
+  addUpstashRoutes(parts.http, forUsers, () => api.services);
   addRoutes(
     parts.http,
     () => parts.stage,
@@ -211,7 +213,7 @@ function commandTarget(parts: NodeParts): CommandTarget | null {
   const [engine, router, lockWaits] = [parts.serving, parts.router, parts.port?.lockWaits];
   return engine === null || router === null
     ? null
-    : { engine, router, shards: parts.shards, lockWaits, memory: parts.clientMemory };
+    : { engine, router, shards: parts.shards, lockWaits, clientPort: parts.port, memory: parts.clientMemory };
 }
 
 function bootstrapStage(parts: NodeParts): ReturnType<BootstrapNode['stage']> {

@@ -41,7 +41,7 @@ function compiledScript(
   context: Context,
   body: string,
 ): Pick<ScriptRun, 'flags'> & { readonly image: Image } {
-  const text = readScript(body);
+  const text = readScript(body, context.format);
   if (typeof text === 'string') rejectWith(text);
   const compiled = codeFor(context, text.code, compile);
   if (typeof compiled === 'string') rejectWith(compiled);

@@ -1,7 +1,11 @@
 /** Parses the shebang line of a script or a library: `#!lua name=… flags=…`. */
 import { splitWords } from '../base/split-words.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { SCRIPT_FLAGS, type ScriptFlag } from './host.ts';
 import { BAD_NAME, NAME } from './libraries/redis.ts';
+
+/** Lets Upstash run scripts side by side. It has no effect here, but it is part of the script's SHA-1. */
+const KEY_LOCKING_FLAG = 'allow-key-locking';
 
 /** A script without its shebang, and the flags from the shebang. */
 export interface ScriptText {
@@ -19,7 +23,7 @@ export interface LibraryText {
 }
 
 /** Parses a script's source. Returns an error if the shebang is invalid. */
-export function readScript(body: string): ScriptText | string {
+export function readScript(body: string, format: number = FORMAT_MAX): ScriptText | string {
   if (!body.startsWith('#!')) return { code: body, flags: null };
   const end = body.indexOf('\n');
   if (end === -1) return 'ERR Invalid script shebang';
@@ -31,6 +35,7 @@ export function readScript(body: string): ScriptText | string {
     if (!option.startsWith('flags=')) return `ERR Unknown lua shebang option: ${option}`;
     const names = option.slice('flags='.length);
     for (const name of names === '' ? [] : names.split(',')) {
+      if (name === KEY_LOCKING_FLAG && format >= FORMAT_OF.keyLockingFlag) continue;
       const flag = SCRIPT_FLAGS.find((candidate) => candidate === name);
       if (flag === undefined) return `ERR Unexpected flag in script shebang: ${name}`;
       flags.add(flag);

@@ -106,7 +106,12 @@ describe.each([
 
     const routes = readFileSync(file, 'utf8').trim().split('\n');
     expect(routes).toEqual(
-      expect.arrayContaining(['POST /raft/v1/main/forward', 'GET /metrics', 'PUT /v1/kv/:key']),
+      expect.arrayContaining([
+        'POST /raft/v1/main/forward',
+        'GET /metrics',
+        'PUT /v1/kv/:key',
+        'GET /upstash/*',
+      ]),
     );
     const responding = new Set<string>();
     for (const headers of [{}, await headersOfMember(cluster, node)])
