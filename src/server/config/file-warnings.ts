@@ -1,6 +1,5 @@
 /** Warnings about a configuration file that does not have the effect that its author would expect. */
 import { hash } from 'node:crypto';
-import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { utf8Of } from '../../formats/text.ts';
 import { ALIVE_MAX, packedBeyondHeap } from '../../memory/data-limit.ts';
@@ -11,7 +10,6 @@ import { type Config, type Setting, SETTINGS, variableOf } from './config.ts';
 import type { ConfigFile, FileValue } from './file.ts';
 import { imageDefault, namedDirectory, unconfirmedAddresses } from './image-defaults.ts';
 import { overrideOf } from './read.ts';
-import { RENAMED } from './redis-directives.ts';
 import { InvalidValue } from './values.ts';
 
 /** Call in the node's own process, because its flags, variables and heap size matter. */
@@ -65,21 +63,13 @@ function* unusedDirectory({ values }: ConfigFile, { dataDir }: Config): Generato
 }
 
 function* otherDefaults(file: ConfigFile, { host, port, tlsPort }: Config): Generator<string> {
-  if (!isWrittenForRedis(file)) return;
+  if (!file.isForRedis) return;
   const isUnset = (setting: Setting<unknown>): boolean =>
     !file.values.has(setting.flag) && overrideOf(setting) === null;
   if (isUnset(SETTINGS.port) && tlsPort === null)
     yield `${file.path}: Redis would listen on port 6379, but this node uses ${port}; add a port line`;
   if (isUnset(SETTINGS.host) && isLoopback(host))
     yield `${file.path}: Redis would listen on all addresses, but this node only on ${host}; add a bind line`;
-}
-
-function isWrittenForRedis({ path, ignored, lines }: ConfigFile): boolean {
-  return (
-    /redis|valkey/i.test(basename(path)) ||
-    ignored.size > 0 ||
-    lines.some((line) => RENAMED.has(line.replace(/\s.*/s, '').toLowerCase()))
-  );
 }
 
 function* excessiveMaxmemory({ settings }: ConfigFile): Generator<string> {

@@ -7,7 +7,7 @@ import { Users } from '../access/users.ts';
 import { Declarations } from '../cluster/declarations.ts';
 import { catalogue } from '../commands/table.ts';
 import { DIRECTIVES, readConfigFile } from './file.ts';
-import { isIgnored } from './redis-directives.ts';
+import { isIgnored, RENAMED } from './redis-directives.ts';
 import { readConfig, unknownVariables } from './read.ts';
 
 /** `HERE` stands for the directory of the files. */
@@ -126,6 +126,64 @@ test.each([
 ])('the error for %j has the line and the remedy, and no secret', (line, remedy) => {
   const loading = () => load(`# first\r\n\r\n${line}`);
   expect(loading).toThrow(new RegExp(`^(?!.*sesame).*a\\.conf:3: .*${remedy}`, 's'));
+});
+
+test('the tuning options of Redis 8.10 and Valkey 9.2 are ignored without a warning', () => {
+  const { file } = load(
+    'hash-min-template-entries 0\nbackup-sealed-ttl 0\nbackupdirname b\nrepl-compression no',
+  );
+  expect([file.ignored.size, file.warnings]).toEqual([4, []]);
+});
+
+test.each(['zset-max-btree-entries', 'cluster-gossip-ratio', 'replica-prefetch-depth'])(
+  'the unknown directive %s is a warning in a file of Redis, and an error in one of kvorum',
+  (name) => {
+    const { file } = load(`${name} sesame\nappendonly no`);
+    expect(file.warnings).toEqual([expect.stringMatching(`a.conf:1: ${name} is not known.*remove it$`)]);
+    expect([...file.ignored.keys()]).toContain(name);
+    expect(() => load(`${name} sesame\nport 1`)).toThrow(
+      new RegExp(`^(?!.*sesame).*a.conf:1: ${name} .*remove it`),
+    );
+  },
+);
+
+test.each([
+  'tls-min-version 1.3',
+  'acl-default-role none',
+  'require-client-login yes',
+  'rdb-encryption-key k',
+  'sync-replication-quorum 2',
+  'preload-file rdb:/a.rdb',
+  'backup-location /a',
+  'rename-comand FLUSHALL ""',
+  'replicaoff a 1',
+  'hash-seed a',
+  'nopass ~cache:*',
+])('%j is an error that names it, also in a file of Redis', (line) => {
+  expect(() => load(`appendonly no\n${line}`)).toThrow(`a.conf:2: ${line.split(' ')[0]} is not`);
+});
+
+test('every typing mistake in a name of ours is an error, also in a file of Redis', () => {
+  const names = [...DIRECTIVES.keys(), ...RENAMED.keys(), ...settings.keys(), 'aclfile', 'include', 'user'];
+  const mistakesIn = (name: string): string[] =>
+    [0, name.length >> 1, name.length - 2].flatMap((at) => {
+      const [before, one, next, after] = [
+        name.slice(0, at),
+        name.charAt(at),
+        name.charAt(at + 1),
+        name.slice(at + 2),
+      ];
+      return [next, `q${next}`, `${one}q${next}`, next + one].map((middle) => before + middle + after);
+    });
+  const accepted = names.flatMap(mistakesIn).filter((name) => {
+    try {
+      const { ignored } = readConfigFile('redis.conf', () => [{ location: '1', text: `${name} 1` }]);
+      return ignored.size > 0;
+    } catch {
+      return false;
+    }
+  });
+  expect(accepted).toEqual([]);
 });
 
 test('a stray argument is not shown', () => {

@@ -4,7 +4,7 @@
  * later counts.
  */
 import { existsSync, globSync } from 'node:fs';
-import { dirname, isAbsolute, relative, resolve } from 'node:path';
+import { basename, dirname, isAbsolute, relative, resolve } from 'node:path';
 import { isUrl } from '../../backup/location.ts';
 import { toText } from '../../formats/text.ts';
 import { isAddress, pathMistake } from '../../formats/typing-mistakes.ts';
@@ -15,6 +15,7 @@ import { type Line, linesOf } from './lines.ts';
 import {
   hostAmong,
   isIgnored,
+  mayMatter,
   modernName,
   NO_CLIENT_CERTIFICATES,
   REDIS_LOG_LEVELS,
@@ -46,6 +47,8 @@ export interface ConfigFile extends Declared {
   readonly path: string;
   /** Whether the file has `user` lines or names an ACL file, even an empty one. */
   readonly declaresUsers: boolean;
+  /** Whether the file's name or one of its directives is of Redis or Valkey. */
+  readonly isForRedis: boolean;
   /** By flag. */
   readonly values: ReadonlyMap<string, FileValue>;
   /** The directives without an effect, with their values. */
@@ -76,6 +79,10 @@ export const DIRECTIVES: ReadonlyMap<string, Setting<unknown>> = new Map(
     ),
   ),
 );
+
+/** The names that a misspelt directive may stand for. */
+const OWN_NAMES = [...DIRECTIVES.keys(), ...RENAMED.keys(), ...settings.keys(), 'aclfile', 'include', 'user'];
+const NAME = /^[a-z][\w.-]*$/;
 
 const PROBLEMS_SHOWN_MAX = 20;
 
@@ -124,6 +131,13 @@ class FileReader implements ConfigFile {
 
   get declaresUsers(): boolean {
     return this.users.size > 0 || (this.#last('aclfile')?.words[0] ?? '') !== '';
+  }
+
+  get isForRedis(): boolean {
+    return (
+      /redis|valkey/i.test(basename(this.path)) ||
+      this.#directives.some(({ name }) => RENAMED.has(name) || isIgnored(name, ''))
+    );
   }
 
   #attempt(subject: string, step: () => void): void {
@@ -185,9 +199,23 @@ class FileReader implements ConfigFile {
     else if (own !== undefined) this.#setOwn(directive, own);
     else if (replicated !== undefined) this.#setReplicated(directive, replicated);
     else if (name === 'user') this.#addUser(location, words);
-    else if (name !== 'aclfile') this.#problems.push(`${location}: ${whyRejected(name)}`);
+    else if (name !== 'aclfile') this.#judgeUnknown(directive, value);
     else if (single(words) !== '' && directive === this.#last(name))
       for (const line of this.#linesOf(resolve(this.#redisDirectory, value))) this.#addAclLine(line);
+  }
+
+  /** Only a file of Redis has a reason for an unknown directive: it may be of a newer release. */
+  #judgeUnknown({ location, name, words }: Directive, value: string): void {
+    // Anything else may be a secret that has slipped onto a line of its own.
+    const isDirective = NAME.test(name) && words.length > 0;
+    const subject = `${location}: ${isDirective ? name : 'the directive'}`;
+    const similar = mostSimilar(name.replace(/[=:].*/, ''), OWN_NAMES);
+    if (similar !== null)
+      this.#problems.push(`${subject} is not known; did you mean "${similar} <value>"? If not, remove it`);
+    else if (isDirective && this.isForRedis && !mayMatter(name, words)) {
+      this.ignored.set(name, value);
+      this.warnings.push(`${subject} is not known, and has no effect; remove it`);
+    } else this.#problems.push(`${subject} ${whyRejected(name)}`);
   }
 
   #setOwn(directive: Directive, { flag, read, secret, repeats }: Setting<unknown>): void {
@@ -282,11 +310,8 @@ function pathIn(folder: string, text: string): string {
 }
 
 function whyRejected(name: string): string {
-  const known = [...DIRECTIVES.keys(), ...RENAMED.keys(), ...settings.keys(), 'aclfile', 'include', 'user'];
-  const similar = mostSimilar(name.replace(/[=:].*/, ''), known);
-  if (similar !== null) return `the directive is not known; did you mean "${similar} <value>"?`;
   const reason = whyFixed(name);
   return reason === undefined
-    ? 'the directive is not known; see docs/operations/configuration-file.md'
-    : `the directive is not supported, so remove it: ${reason}`;
+    ? 'is not known; correct it, or remove it if you do not rely on it; see docs/operations/configuration-file.md'
+    : `is not supported, so remove it: ${reason}`;
 }

@@ -1,11 +1,15 @@
 /**
  * What the directives of Redis and Valkey mean to a node. A directive is ignored only if that neither weakens
  * durability or access control, nor keeps clients from connecting.
+ *
+ * Redis and Valkey add directives with every release, and nearly all of them tune something that kvorum does
+ * not have. So an unknown name is judged by its words: see {@link mayMatter}.
  */
 import { matchesGlob } from '../../store/base/glob.ts';
 import { settings } from '../../store/replicated/settings.ts';
 import { aliases, inertSettings, rejectedSettings } from '../../store/replicated/tuning.ts';
 import { isLoopback } from '../addresses.ts';
+import { mostSimilar } from './similar-name.ts';
 import { InvalidValue } from './values.ts';
 
 /** Redis's names for the settings of a node, with their flags. */
@@ -73,6 +77,11 @@ const UNSUPPORTED: readonly Unsupported[] = [
     harmless: /^resetchannels$/,
     remedy: 'a new user has no channels; remove it, and give the rule &* to the users that need all channels',
   },
+  {
+    names: 'aof-*crypt* rdb-*crypt*',
+    harmless: /^no$/,
+    remedy: 'a node does not encrypt its files; remove it, and put data-dir on an encrypted volume',
+  },
   { names: 'tls-auth-clients', harmless: /^(?:no|optional)$/, remedy: NO_CLIENT_CERTIFICATES },
   { names: 'tls-auth-clients-user', harmless: /^off$/, remedy: 'use tls-cert-users' },
   { names: 'tls-ca-cert-dir', remedy: 'put the CAs into one file, and name it with tls-ca' },
@@ -84,6 +93,31 @@ const UNSUPPORTED: readonly Unsupported[] = [
     remedy: "a node accepts TLS 1.2 and 1.3 with Node's ciphers; remove it",
   },
 ];
+
+/** Parts of the names of directives that protect access or data, or tell clients where to connect. */
+const WEIGHTY_NAME = new RegExp(
+  `auth pass secret token cred cert tls ssl crypt cipher -key$ key-?file acl user role permi secur protect allow
+  deny forbid block restrict trust ldap audit redact disable-com rename module require
+  bind listen announce socket (?:^|-)port host peer
+  fsync append persist durab quorum min-replica backup snapshot preload ^data dir(?:ectory|name)?$
+  ^reset ^all(?:keys|channels|commands)$ ^nocommands$`.replaceAll(/\s+/g, '|'),
+);
+/** The rules of a user, on a line that was wrapped. */
+const ACL_RULE = /^(?:[<>~&%]|[+-][@a-z])/i;
+/** One wrong letter makes a shorter name unrecognizable. */
+const NAME_CHARACTERS_MIN = 5;
+
+/** Whether ignoring an unknown directive could weaken security or durability, or is known to be wrong. */
+export function mayMatter(name: string, words: readonly string[]): boolean {
+  const unsupported = UNSUPPORTED.flatMap(({ names }) => names.split(/\s+/));
+  return (
+    name.length < NAME_CHARACTERS_MIN ||
+    WEIGHTY_NAME.test(name) ||
+    words.some((word) => ACL_RULE.test(word)) ||
+    rejectedSettings.some(({ patterns }) => patterns.includes(name)) ||
+    mostSimilar(name, unsupported) !== null
+  );
+}
 
 function rowThatIgnores(name: string): (typeof rejectedSettings)[number] | undefined {
   return rejectedSettings.find(({ ignoredInFile }) =>

@@ -218,7 +218,7 @@ const FIXED: readonly Fixed[] = [
     names: 'enable-* import-mode vset-*',
     ignoredInFile: `
       enable-debug-command enable-module-command enable-protected-configs vset-* array-*
-      list-max-ziplist-*`,
+      list-max-ziplist-* hash-*template* repl-compression* backup-sealed-ttl backupdirname`,
   },
 ];
 
