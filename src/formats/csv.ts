@@ -4,9 +4,10 @@
  * Nothing is guessed: the first row must name the key column, unless the user specifies that there is no
  * header. The delimiter is the one that splits the first row so that this name is found.
  *
- * A first line such as `sep=;` overrides that delimiter. Quoting follows RFC 4180. Column names are
- * case-insensitive, and spaces around them are ignored, but the file is rejected if the column's cells have
- * such spaces too. Other cells are stored exactly as they are written.
+ * A first line such as `sep=;` overrides that delimiter. Quoting follows RFC 4180. If the header has a space
+ * after each delimiter, one such space is dropped in every row. Column names are case-insensitive, and other
+ * spaces around them are ignored, but the file is rejected if the column's cells have such spaces too. Other
+ * cells are stored exactly as they are written.
  */
 import type { CsvError } from 'csv-parse';
 import {
@@ -85,12 +86,13 @@ export async function* readCsv(input: Input, reading: ReaderOptions): AsyncGener
   if (await input.atEnd()) return;
   await input.read(skipMark);
   const delimiter = await delimiterOf(input, reading);
+  const isSpaced = await hasSpacedHeader(input, delimiter, reading);
   let table: Table | null = null;
-  yield* flatMapRuns(rowsOf(input, delimiter, reading), (row) => {
+  yield* flatMapRuns(rowsOf(input, delimiter, isSpaced, reading), (row) => {
     const { cells, raw, offset } = row;
     const reject = (reason: string): never => input.reject(reason, offset);
     const isHeader = table === null && reading.header !== false;
-    table ??= tableOf(row, delimiter, reading, reject);
+    table ??= tableOf(row, delimiter, isSpaced, reading, reject);
     if (raw.startsWith(MARK_TEXT)) reject('two byte order marks in a row; remove them');
     if (!table.knowsQuoting && delimiter === '\t' && cells.some((cell) => mayHoldRows(cell, delimiter)))
       reject(SWALLOWED_ROWS);
@@ -112,6 +114,7 @@ export async function* readCsv(input: Input, reading: ReaderOptions): AsyncGener
 function tableOf(
   { cells, raw }: Row,
   delimiter: string,
+  isSpaced: boolean,
   options: TextOptions,
   reject: (reason: string) => never,
 ): Table {
@@ -120,14 +123,14 @@ function tableOf(
   // kvorum's exports are recognised by their quoted column names. Other programs also quote a name that
   // contains special characters, so the header must have a name that does not need its quotes.
   const hasPlainName = cells.slice(1).some((cell) => !cell.includes(separator) && !/["\r\n]/.test(cell));
-  const exported = hasHeader && hasPlainName && raw.startsWith(exportedHeader(cells, separator));
+  const exported = hasHeader && !isSpaced && hasPlainName && raw.startsWith(exportedHeader(cells, separator));
   const quotesNames = hasHeader && cells.some((cell) => !/[\r\n]/.test(cell) && raw.includes(inQuotes(cell)));
   const unescapes = exported || options.unescapeFormulas === true;
   const padded = cells.map((cell) => hasHeader && isPadded(cell, raw));
   const names = cells.map((cell, at) => (padded[at] ? cell.replaceAll(/^ +|(?<! ) +$/g, '') : cell));
   return {
     ...columnsOf(unescapes ? names.map(unescapeFormula) : names, options, reject),
-    padded,
+    padded: padded.map((isNamePadded, at) => isNamePadded || (isSpaced && at > 0)),
     delimiter,
     exported,
     knowsQuoting: exported || quotesNames || options.quotes !== undefined,
@@ -210,8 +213,34 @@ async function delimiterOf(input: Input, options: TextOptions): Promise<string> 
   return (fitting[0] ?? splitting[0])?.each ?? ',';
 }
 
+/** The parser takes the first delimiter that matches. */
+function withOptionalSpace(delimiter: string): Buffer[] {
+  return [Buffer.from(`${delimiter} `), Buffer.from(delimiter)];
+}
+
+/** Whether the header has a space after each delimiter, as in `key, value`. */
+async function hasSpacedHeader(input: Input, delimiter: string, options: TextOptions): Promise<boolean> {
+  if (options.header === false || isBlank(delimiter)) return false;
+  const start = await input.peek(FIRST_ROW_BYTES);
+  const { parse } = await import('csv-parse/sync');
+  const first = { ...parsingOf(options), to: 1, skip_records_with_empty_values: true };
+  const countWith = (delimiters: Buffer[]): number =>
+    parse(start, { ...first, delimiter: delimiters })[0]?.length ?? 0;
+  try {
+    const count = countWith([Buffer.from(`${delimiter} `)]);
+    return count > 1 && count === countWith(withOptionalSpace(delimiter));
+  } catch {
+    return false;
+  }
+}
+
 /** Yields the rows that are not empty. */
-async function* rowsOf(input: Input, delimiter: string, options: TextOptions): AsyncGenerator<Iterable<Row>> {
+async function* rowsOf(
+  input: Input,
+  delimiter: string,
+  isSpaced: boolean,
+  options: TextOptions,
+): AsyncGenerator<Iterable<Row>> {
   const { parse } = await import('csv-parse');
   const base = input.offset;
   let offset = base;
@@ -220,7 +249,7 @@ async function* rowsOf(input: Input, delimiter: string, options: TextOptions): A
   const relaxed = delimiter === '\t' && options.quotes !== 'text';
   const parser = parse({
     ...parsingOf(options),
-    delimiter: Buffer.from(delimiter),
+    delimiter: isSpaced ? withOptionalSpace(delimiter) : Buffer.from(delimiter),
     relax_quotes: relaxed,
     raw: true,
     max_record_size: ROW_BYTES_MAX,
