@@ -1,11 +1,12 @@
 /** Serializes a point-in-time view of the state in small slices, while writes continue. */
-import { entriesOf, rdbVersionOf } from '../files/export.ts';
+import { entriesOf, rdbVersionOf, searchRdbVersion } from '../files/export.ts';
 import { rdbChunks } from '../formats/rdb/encoder.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
 import { VERSION } from '../store/rdb/kinds.ts';
 import { flagsOf } from '../store/slots/ranges.ts';
 import { keySlot } from '../store/slots/slot.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { hasMetDisputedString } from '../store/types/stream-node.ts';
 
 /** Encoding a slice takes a fraction of a millisecond. */
 const SLICE_BYTES = 16 * 1024;
@@ -34,12 +35,19 @@ export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   const view = store.freeze();
   const libraries = [...store.meta.entries('libraries').values()];
   const keys = withKeys ? ownKeys(view, flagsOf(store.shard.slots)) : [];
-  const version = withKeys ? rdbVersionOf(store) : VERSION;
-  const slices = rdbChunks(entriesOf(libraries, keys, store.time), store.time, version);
+  const searched = withKeys && hasMetDisputedString() ? store.freeze() : null;
+  const [least, now] = [withKeys ? rdbVersionOf(store) : VERSION, store.time];
+  const slices = (function* () {
+    const version = searched === null ? least : yield* searchRdbVersion(searched, least);
+    yield* rdbChunks(entriesOf(libraries, keys, now), now, version);
+  })();
   return {
     next: () => slices.next().value ?? null,
-    heldBytes: () => view.heldBytes,
-    close: () => view.close(),
+    heldBytes: () => view.heldBytes + (searched?.heldBytes ?? 0),
+    close: () => {
+      searched?.close();
+      view.close();
+    },
   };
 }
 

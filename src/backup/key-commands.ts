@@ -9,14 +9,14 @@ import {
   addingCommands,
   type Command,
   LARGE_BYTES,
+  needsMoreThanRestore,
   restoreCommand,
-  withProducers,
+  restoringCommands,
 } from '../formats/commands.ts';
 import { quoted } from '../formats/format.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
 import { keySlot } from '../store/slots/slot.ts';
-import { Stream } from '../store/types/stream.ts';
 import { isString } from '../store/types/value.ts';
 import { stagingKeys } from '../formats/staging-keys.ts';
 
@@ -39,7 +39,7 @@ export function keyCommandsOf(
     return payload;
   };
   const isLarge = (isString(value) ? value.length : value.bytes) > LARGE_BYTES;
-  if (!isLarge && !(value instanceof Stream && value.producers !== null))
+  if (!isLarge && !needsMoreThanRestore(value))
     return {
       staging: null,
       final: ['RESTORE', key, `${expiresAt}`, dump(), 'ABSTTL', ...(replaces ? ['REPLACE'] : [])],
@@ -48,7 +48,7 @@ export function keyCommandsOf(
   const temporary = `kvorum-import:${randomBytes(8).toString('hex')}:{${tags[keySlot(key)]}}`;
   function* build(): Generator<Command> {
     yield* (isLarge ? addingCommands(temporary, value) : null) ??
-      withProducers(restoreCommand(temporary, dump(), null), value);
+      restoringCommands(restoreCommand(temporary, dump(), null), value);
     if (expiresAt !== 0) yield ['PEXPIREAT', temporary, `${expiresAt}`];
   }
   return {

@@ -18,11 +18,14 @@ import { toText } from '../store/base/bytes.ts';
 import { stringBytes } from '../store/base/meter.ts';
 import { orderByBytes } from '../store/base/sort-by-bytes.ts';
 import { V8_LIMITS } from '../store/base/v8-limits.ts';
-import { VERSION, VERSION_FIELD_EXPIRY } from '../store/rdb/kinds.ts';
-import type { FrozenKey } from '../store/keyspace/view.ts';
+import { VERSION, VERSION_FIELD_EXPIRY, VERSION_STREAM5 } from '../store/rdb/kinds.ts';
+import { isPacked } from '../store/keyspace/key-table.ts';
+import type { FrozenKey, KeyspaceView } from '../store/keyspace/view.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
+import { hasDisputedString } from '../store/rdb/streams.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { Stream } from '../store/types/stream.ts';
 import { isString, textOf, typeOf } from '../store/types/value.ts';
 import { closeQuietly, nodeStorage } from '../wal/node-storage.ts';
 import { StoreError } from '../common/errors.ts';
@@ -169,9 +172,31 @@ export async function exportFile(
   }
 }
 
-/** Returns the RDB version that the current keys need. */
+/** Returns the RDB version that the current keys need, unless a stream needs a newer one. */
 export function rdbVersionOf({ databases }: StateMachine): number {
   return databases.all.some((keyspace) => keyspace.hasExpiringParts) ? VERSION_FIELD_EXPIRY : VERSION;
+}
+
+/**
+ * Returns the RDB version for output whose header can't be rewritten. Reads `view` to find a stream with a
+ * disputed string, which needs more than `version`, and yields an empty chunk after each step.
+ */
+export function* searchRdbVersion(view: KeyspaceView, version: number): Generator<Buffer, number> {
+  let met = 0;
+  try {
+    for (let bucket; (bucket = view.takeBucket()) !== undefined;) {
+      for (const entry of bucket.entries)
+        if (!isPacked(entry) && entry.value instanceof Stream && hasDisputedString(entry.value))
+          return VERSION_STREAM5;
+      met += bucket.entries.length;
+      if (met < ENTRIES_PER_TURN) continue;
+      met = 0;
+      yield Buffer.alloc(0);
+    }
+    return version;
+  } finally {
+    view.close();
+  }
 }
 
 /** Yields the libraries, then the keys that have not expired at `now`. No format can hold locks. */

@@ -4,6 +4,7 @@
  */
 import { doubleText } from '../store/base/double.ts';
 import { valueOf } from '../store/rdb/restore.ts';
+import { hasDisputedString } from '../store/rdb/streams.ts';
 import { BloomFilter } from '../store/types/bloom.ts';
 import { digitsOf } from '../store/types/stream-id.ts';
 import { Stream } from '../store/types/stream.ts';
@@ -28,7 +29,8 @@ export const LARGE_BYTES: number = 8 * 1024 * 1024;
 export function* commandsOf(key: string, dump: string, expiresAt: number | null): Generator<Command> {
   const value = valueOf(Buffer.from(dump, 'latin1'));
   if (value !== undefined && isString(value)) return yield* stringCommands(key, textOf(value), expiresAt);
-  const whole = dump.length <= LARGE_BYTES && (value instanceof Stream || value instanceof BloomFilter);
+  const isPortableStream = value instanceof Stream && !hasDisputedString(value);
+  const whole = dump.length <= LARGE_BYTES && (isPortableStream || value instanceof BloomFilter);
   const adding = value === undefined || whole ? null : addingCommands(key, value);
   if (adding === null) return yield restoreCommand(key, dump, expiresAt);
   yield ['DEL', key];
@@ -100,16 +102,24 @@ export class Rebuilder {
   }
 }
 
+/** Whether RESTORE is not enough to give any target this value: see {@link restoringCommands}. */
+export function needsMoreThanRestore(value: Value): boolean {
+  return value instanceof Stream && (value.producers !== null || hasDisputedString(value));
+}
+
 /**
- * Yields the RESTORE of a value, and commands for a stream's idempotent producers, which RESTORE discards.
+ * Yields the RESTORE of a value, and commands for a stream's idempotent producers, which RESTORE discards. A
+ * stream with a disputed string is built by commands instead, because not every target accepts its dump.
  */
-export function* withProducers(restore: Command, value: Value): Generator<Command> {
-  if (!(value instanceof Stream) || value.producers === null) return yield restore;
+export function* restoringCommands(restore: Command, value: Value): Generator<Command> {
+  if (!(value instanceof Stream) || !needsMoreThanRestore(value)) return yield restore;
   const [, key = '', ttl = '0', , ...options] = restore;
+  const isRestored = !hasDisputedString(value);
   // The key must not expire before its last command.
-  yield restore.with(2, '0');
+  if (isRestored) yield restore.with(2, '0');
   const metadata = metadataOf(value);
-  if (metadata.messages.every(({ id }) => value.has(id))) yield* producerCommands(key, metadata);
+  if (isRestored && metadata.messages.every(({ id }) => value.has(id)))
+    yield* producerCommands(key, metadata);
   else {
     yield ['DEL', key];
     yield* addingCommands(key, value) ?? [];

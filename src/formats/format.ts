@@ -9,9 +9,9 @@
  * ```
  *
  * A reader turns bytes into commands, so anything that runs commands can import any format. Values in Redis
- * snapshots become RESTORE commands with the original bytes of the file, so the store has the only value
- * decoder. An encoder turns entries into bytes. An entry that its format can't represent causes an error, and
- * is never skipped silently.
+ * snapshots become RESTORE commands, usually with the original bytes of the file, so the store has the only
+ * value decoder. An encoder turns entries into bytes. An entry that its format can't represent causes an
+ * error, and is never skipped silently.
  *
  * Nothing here opens a file. A reader holds one record at a time, and trusts a length field only when that
  * many bytes have arrived. The first error in a file stops the reader with a `FileError`.
@@ -119,8 +119,8 @@ export interface Encoder {
    * known at the start.
    */
   end(): { readonly tail: Buffer; readonly head: Buffer | null };
-  /** What the user should know about the format. */
-  readonly warning?: string;
+  /** What the user should know about the file, once it is complete. */
+  readonly warning?: string | undefined;
 }
 
 /** Returns the encoder of a format that has nothing before and after its entries. */

@@ -129,7 +129,8 @@ function describeDatabases(sizes: readonly (readonly [number, number])[]): strin
 
 /** Standard output can't be rewound to patch the header, so the RDB version has to be known in advance. */
 async function streamingEncoder(origin: Origin, only: number | null): Promise<Encoder> {
-  return rdbEncoder(Date.now(), origin.version ?? (await versionOfAll(entriesOf(origin, only, () => {}))));
+  const version = origin.version ?? (await versionOfAll(entriesOf(origin, only, () => {})));
+  return rdbEncoder(Date.now(), version, true);
 }
 
 /** `verify`: called after the last entry, when the databases of all shards are known. */

@@ -1,10 +1,11 @@
-/** Writes a snapshot as Redis 7.0 does, or as 7.4 if fields of hashes have expiry times. */
+/** Writes a snapshot as Redis 7.0 does, or as the first later release that can hold its values. */
 import { ByteWriter } from '../../store/base/bytes.ts';
 import { Crc64 } from '../../store/rdb/crc64.ts';
-import { FOOTER_BYTES, KIND, VERSION } from '../../store/rdb/kinds.ts';
+import { FOOTER_BYTES, KIND, VERSION, VERSION_STREAM5 } from '../../store/rdb/kinds.ts';
 import { writeBlob, writeInteger, writeText } from '../../store/rdb/primitives.ts';
-import type { Encoder, Entry } from '../format.ts';
+import { type Encoder, type Entry, quoted, Unrepresentable } from '../format.ts';
 import type { Runs } from '../runs.ts';
+import { mayBeDisputed } from './disputed.ts';
 import { LEASED_KEY_FIELD, PART } from './parts.ts';
 import { versionFor } from './values.ts';
 
@@ -28,22 +29,32 @@ function versionNeeded(entry: Entry): number {
 }
 
 /**
- * `fixed`: the RDB version, for output whose header can't be rewritten. Without it, `end` returns a new
- * header if an entry needs a newer version.
+ * `version`: the RDB version in the header. If an entry needs a newer one, `end` returns a new header, unless
+ * `isFixed` says that the output can't be rewritten.
  */
-export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
+export function rdbEncoder(now: number, version: number = VERSION, isFixed = false): Encoder {
   const checksum = new Crc64();
-  let [size, selected, needed] = [0, 0, VERSION];
+  let [size, selected, needed] = [0, 0, version];
+  let warning: string | undefined;
   const counted = (bytes: Buffer): Buffer => {
     checksum.add(bytes);
     size += bytes.length;
     return bytes;
   };
-  const head = counted(headOf(fixed ?? VERSION, now));
+  const head = counted(headOf(version, now));
   let writer = new ByteWriter(2 * CHUNK_BYTES);
   return {
     head,
+    get warning() {
+      return warning;
+    },
     entry(entry) {
+      if (entry.kind === 'dump' && entry.dump.charCodeAt(0) === KIND.stream5 && mayBeDisputed(entry.dump)) {
+        const what = `the stream ${quoted(entry.key)}, which has a string of a length that Redis 8.8 encodes differently`;
+        // Under an older version, Redis 8.12 would misread it.
+        if (isFixed && version < VERSION_STREAM5) throw new Unrepresentable(`${what}, except in a file`);
+        warning ??= `only Redis 8.8 or later can load this file, because of ${what}; for another server, use the format resp`;
+      }
       const database = entry.kind === 'library' ? selected : (entry.database ?? 0);
       if (database !== selected) {
         writer.byte(PART.select);
@@ -60,8 +71,7 @@ export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
     end() {
       writer.byte(PART.end);
       const end = counted(writer.view());
-      if (fixed !== null || needed === VERSION)
-        return { tail: Buffer.concat([end, checksum.bytes()]), head: null };
+      if (isFixed || needed === version) return { tail: Buffer.concat([end, checksum.bytes()]), head: null };
       // The header changes, so the checksum must be corrected without reading the file again. A CRC is
       // linear: XOR it with the CRC of the XOR of the old and the new file, which is all zeros after the
       // header.
@@ -81,7 +91,7 @@ export function* rdbChunks(
   now: number,
   version: number,
 ): Generator<Buffer, undefined> {
-  const encoder = rdbEncoder(now, version);
+  const encoder = rdbEncoder(now, version, true);
   yield encoder.head;
   for (const entry of entries) {
     const chunk = encoder.entry(entry);

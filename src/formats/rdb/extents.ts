@@ -1,12 +1,17 @@
 /** Finds where the values of a snapshot end, without decoding them. */
-import { KIND, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import { FormatError } from '../../store/base/bytes.ts';
+import { KIND, TEMPLATE_FIELDS, VERSION_TEMPLATES, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import { readListpack } from '../../store/rdb/packed.ts';
 import { COMPRESSED, DumpReader, ENCODED, readString } from '../../store/rdb/primitives.ts';
 import type { Cursor } from '../input.ts';
 
-/** RDB value types that RESTORE does not read: from Redis 2.4, Redis 8.8 and KeyDB. */
+/** RDB value types that only an import reads: from Redis 2.4, and the sets of 8.12 whose members expire. */
 export const HASH_ZIPMAP = 9;
-export const ARRAY = 28;
-export const CRON_JOB = 64;
+export const SET_DEADLINES_LISTPACK = 34;
+export const SET_DEADLINES = 35;
+
+const VERSION_REDIS_8_12 = 17;
+const VERSION_VALKEY_9_2 = 81;
 
 type Skip = (cursor: Cursor) => void;
 
@@ -14,12 +19,21 @@ type Skip = (cursor: Cursor) => void;
 export interface Extent {
   readonly head?: Skip;
   readonly item?: Skip;
+  /** Present for a type that kvorum lacks: its name, for messages. */
+  readonly foreign?: string;
 }
 
 const text: Skip = (cursor) => void skipString(cursor, 'an element');
 const number: Skip = (cursor) => void cursor.length('a number');
 const eightBytes: Skip = (cursor) => void cursor.view(8, 'a score or a time');
-const texts: Skip = (cursor) => skipStrings(cursor, cursor.length('the number of elements'));
+const texts: Skip = many(text);
+
+/** Skips a count, and that many items. */
+function many(item: Skip): Skip {
+  return (cursor) => {
+    for (let left = cursor.length('the number of elements'); left > 0; left--) item(cursor);
+  };
+}
 
 function all(...skips: readonly Skip[]): Skip {
   return (cursor) => {
@@ -64,15 +78,42 @@ const EXTENTS = new Map<number, Extent>([
   [KIND.hashDeadlines, { head: eightBytes, item: all(number, text, text) }],
   [KIND.hashDeadlinesListpack, { head: all(eightBytes, text) }],
   [KIND.module, { head: readModule }],
-  [ARRAY, { head: skipArray }],
-  [CRON_JOB, { head: all(text, eightBytes, eightBytes, texts, texts) }],
+  [28, { head: skipArray, foreign: 'an array of Redis 8.8' }],
+  [64, { head: all(text, eightBytes, eightBytes, texts, texts), foreign: 'a cron job of KeyDB' }],
 ]);
-const VALKEY_HASH: Extent = { item: all(text, text, eightBytes) };
+
+/** Other servers and builds use the same numbers for other types, so each counts from its `version` on. */
+type LaterExtents = ReadonlyMap<number, Extent & { readonly version: number }>;
+
+const REDIS_EXTENTS: LaterExtents = new Map([
+  [KIND.hashTemplateListpack, { version: VERSION_TEMPLATES, head: all(skipTemplateFields, text) }],
+  [
+    KIND.hashTemplate,
+    { version: VERSION_TEMPLATES, head: (cursor: Cursor) => skipStrings(cursor, skipTemplateFields(cursor)) },
+  ],
+  [33, { version: VERSION_REDIS_8_12, head: all(number, text), foreign: 'a Roaring bitmap of Redis 8.12' }],
+  [SET_DEADLINES_LISTPACK, { version: VERSION_REDIS_8_12, head: all(eightBytes, text) }],
+  [SET_DEADLINES, { version: VERSION_REDIS_8_12, head: eightBytes, item: all(number, text) }],
+  [36, { version: VERSION_REDIS_8_12, head: number, foreign: 'a GCRA rate limiter of Redis' }],
+]);
+const VALKEY_EXTENTS: LaterExtents = new Map([
+  [KIND.hashAbsolute, { version: VERSION_VALKEY, item: all(text, text, eightBytes) }],
+  [
+    23,
+    {
+      version: VERSION_VALKEY_9_2,
+      head: many(all(text, many(all(text, text)))),
+      foreign: 'a path hash of Valkey 9.2',
+    },
+  ],
+]);
 
 /** Returns undefined for an unknown value type. */
 export function extentOf(kind: number, version: number): Extent | undefined {
-  if (version < VERSION_VALKEY || kind <= KIND.stream3) return EXTENTS.get(kind);
-  return kind === KIND.hashAbsolute ? VALKEY_HASH : undefined;
+  const isOfValkey = version >= VERSION_VALKEY && kind > KIND.stream3;
+  const later = (isOfValkey ? VALKEY_EXTENTS : REDIS_EXTENTS).get(kind);
+  if (later !== undefined) return version >= later.version ? later : undefined;
+  return isOfValkey ? undefined : EXTENTS.get(kind);
 }
 
 export function readText(cursor: Cursor, what: string): string {
@@ -117,8 +158,29 @@ export function skipString(cursor: Cursor, what: string): number {
   return length;
 }
 
-function skipStrings(cursor: Cursor, count: number): void {
+export function skipStrings(cursor: Cursor, count: number): void {
   for (let left = count; left > 0; left--) skipString(cursor, 'an element');
+}
+
+export function readElements(cursor: Cursor, what: string): string[] {
+  const [from, start] = [cursor.taken, cursor.offset];
+  skipString(cursor, what);
+  try {
+    const reader = new DumpReader(cursor.since(from), start);
+    return readListpack(readString(reader, what), reader);
+  } catch (error) {
+    if (!(error instanceof FormatError)) throw error;
+    return cursor.corrupt(`${what} in a listpack`, start);
+  }
+}
+
+/** Returns the number of fields. */
+function skipTemplateFields(cursor: Cursor): number {
+  if (cursor.length('the encoding of the fields') === TEMPLATE_FIELDS.listpack)
+    return readElements(cursor, 'the fields').length;
+  const count = cursor.length('the number of fields');
+  skipStrings(cursor, count);
+  return count;
 }
 
 function skipScoreText(cursor: Cursor): void {
@@ -181,10 +243,15 @@ export function readModule(cursor: Cursor): string {
   const from = cursor.taken;
   cursor.length('the type of a module');
   const name = moduleIn(cursor.since(from));
+  skipModuleFields(cursor);
+  return name;
+}
+
+export function skipModuleFields(cursor: Cursor): void {
   for (;;) {
     const at = cursor.offset;
     const kind = cursor.length('the kind of a field');
-    if (kind === 0) return name;
+    if (kind === 0) return;
     // Signed and unsigned integers, floats and doubles, strings.
     if (kind === 1 || kind === 2) cursor.length('a field');
     else if (kind === 3 || kind === 4) cursor.view(kind === 3 ? 4 : 8, 'a field');

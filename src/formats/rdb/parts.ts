@@ -1,5 +1,5 @@
 /**
- * Redis snapshots (RDB), from version 1 (Redis 1.3) to 14 (Redis 8.8), and those of Valkey, KeyDB and Redis
+ * Redis snapshots (RDB), from version 1 (Redis 1.3) to 17 (Redis 8.12), and those of Valkey, KeyDB and Redis
  * Enterprise. A newer version is read as long as it contains only known parts.
  *
  * ```
@@ -9,7 +9,9 @@
  *       | 0xfe database | 0xfb keys expiring | 0xf4 slot keys expiring
  *       | 0xf5 code                  a function library
  *       | 0xf7 module field* 0       module data that belongs to no key
- *       | (0xfc ms:i64le | 0xfd seconds:i32le)?  (0xf8 idle)?  (0xf9 frequency:u8)?  kind:u8 key value
+ *       | 0xf2 template              see `templates.ts`
+ *       | (0xfc ms:i64le | 0xfd seconds:i32le)?  (0xf8 idle)?  (0xf9 frequency:u8)?  0xf1?
+ *         (0xf3 count (class:4 field* 0)*)?  kind:u8 key value
  * ```
  *
  * RESTORE takes the bytes of a value with its type (`kind`) before them, and with the version and a checksum
@@ -17,18 +19,37 @@
  */
 import { ByteWriter } from '../../store/base/bytes.ts';
 import { crc64 } from '../../store/rdb/crc64.ts';
-import { FOOTER_BYTES, KIND, VERSION_FIELD_EXPIRY, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import {
+  FOOTER_BYTES,
+  KIND,
+  VERSION_FIELD_EXPIRY,
+  VERSION_TEMPLATES,
+  VERSION_VALKEY,
+} from '../../store/rdb/kinds.ts';
 import { writeInteger } from '../../store/rdb/primitives.ts';
 import { isKnownVersion } from '../../store/rdb/restore.ts';
 import { quoted } from '../format.ts';
 import { type Cursor, END, type Input } from '../input.ts';
-import { type Extent, extentOf, readModule, readText, skipString, textSince } from './extents.ts';
+import {
+  type Extent,
+  extentOf,
+  readModule,
+  readText,
+  skipModuleFields,
+  skipString,
+  textSince,
+} from './extents.ts';
+import { refersToTemplate, Templates } from './templates.ts';
 
 /** RDB opcodes: the first bytes of parts. Any other byte is a value type. */
 export const PART = {
   /** Redis Enterprise's metadata about the next key, one number each. */
   enterprise1: 107,
   enterprise2: 121,
+  /** Only in Redis: the next key is never evicted. */
+  noEviction: 0xf1,
+  /** Valkey uses this number for something else. */
+  template: 0xf2,
   /** Redis: module metadata about the next key. Valkey: a slot migration. */
   keyMetadata: 0xf3,
   slot: 0xf4,
@@ -48,11 +69,15 @@ export const PART = {
 /** The auxiliary field that a node writes instead of a leased key, with its name. Redis ignores the field. */
 export const LEASED_KEY_FIELD = 'kvorum-leased-key';
 
+export const NO_EVICTION_WARNING =
+  'keys lose the flag NO-EVICT, which kvorum does not have, so a maxmemory-policy other than noeviction can evict them';
+
 /** A longer string stays a dump, so that it is not decompressed on its way. */
 const SHORT_STRING_BYTES_MAX: number = 16 * 1024;
 const CHECKSUM_VERSION = 5;
 const MODULE_WITHOUT_FIELDS = 6;
 const MODULE_TYPE_BYTES = 9;
+const METADATA_CLASS_BYTES = 4;
 /** Records that the search module writes into every file, even if it has nothing to save. */
 const SEARCH_DATA: ReadonlyMap<string, string> = new Map([
   ['ft_index0', 'search indexes'],
@@ -96,6 +121,7 @@ interface ShortString {
 type Content =
   | { readonly kind: 'library'; readonly code: string }
   | { readonly kind: 'leased'; readonly database: number; readonly key: string }
+  | { readonly kind: 'warning'; readonly text: string }
   /** Content that kvorum can't represent. */
   | { readonly kind: 'foreign'; readonly what: string };
 
@@ -109,6 +135,7 @@ interface State {
   readonly version: number;
   /** The server that wrote the file, if it may have written parts that kvorum does not know. */
   writer: string | null;
+  readonly templates: Templates;
   database: number;
   key: string;
   expiresAt: number | null;
@@ -152,7 +179,16 @@ export async function* readParts(
 ): AsyncGenerator<Iterable<Part>> {
   const newer = `a newer ${version >= VERSION_VALKEY ? 'Valkey' : 'Redis'} (format ${version})`;
   const writer = isKnownVersion(version) ? null : newer;
-  const state: State = { version, writer, database: 0, key: '', expiresAt: null, usage: [], open: null };
+  const state: State = {
+    version,
+    writer,
+    templates: new Templates(),
+    database: 0,
+    key: '',
+    expiresAt: null,
+    usage: [],
+    open: null,
+  };
   yield* input.readAll((cursor): Part | null | typeof END => {
     if (state.open !== null) return readPiece(cursor, state, state.open, pieceBytes);
     const { offset } = cursor;
@@ -284,17 +320,43 @@ function readPart(cursor: Cursor, state: State): Content | typeof END | null {
     case PART.frequency:
       state.usage = ['FREQ', String(cursor.byte('a frequency'))];
       return null;
-    default: {
-      const { head, item } = extentOf(type, state.version) ?? unknown(cursor, type, state);
-      state.key = readText(cursor, 'a key');
-      const from = cursor.taken;
-      head?.(cursor);
-      const bytes = [cursor.since(0).subarray(0, 1), cursor.since(from)];
-      const left = item === undefined ? 0 : cursor.length('the number of elements');
-      state.open = { head: bytes, item, offset, left, first: true };
+    case PART.noEviction:
+      if (!isRedisFrom(VERSION_TEMPLATES, state)) unknown(cursor, type, state);
+      return { kind: 'warning', text: NO_EVICTION_WARNING };
+    case PART.template:
+      if (!isRedisFrom(VERSION_TEMPLATES, state)) unknown(cursor, type, state);
+      state.templates.read(cursor);
       return null;
-    }
+    case PART.keyMetadata:
+      if (!isRedisFrom(VERSION_FIELD_EXPIRY + 1, state)) unknown(cursor, type, state);
+      for (let left = cursor.length('the number of classes'); left > 0; left--) {
+        cursor.skip(METADATA_CLASS_BYTES, 'a class of metadata');
+        skipModuleFields(cursor);
+      }
+      openValue(cursor, cursor.byte('a type'), state, offset);
+      return { kind: 'foreign', what: `the data that a module has attached to ${quoted(state.key)}` };
+    default:
+      openValue(cursor, type, state, offset);
+      return null;
   }
+}
+
+function isRedisFrom(first: number, { version }: State): boolean {
+  return version >= first && version < VERSION_VALKEY;
+}
+
+/** Reads a key and the header of its value, after their type. */
+function openValue(cursor: Cursor, type: number, state: State, offset: number): void {
+  const isReference = refersToTemplate(type) && isRedisFrom(VERSION_TEMPLATES, state);
+  const { head, item }: Extent = isReference
+    ? {}
+    : (extentOf(type, state.version) ?? unknown(cursor, type, state));
+  state.key = readText(cursor, 'a key');
+  const from = cursor.taken;
+  head?.(cursor);
+  const bytes = isReference ? state.templates.readHash(cursor, type) : [Buffer.of(type), cursor.since(from)];
+  const left = item === undefined ? 0 : cursor.length('the number of elements');
+  state.open = { head: bytes, item, offset, left, first: true };
 }
 
 function readAuxiliary(cursor: Cursor, state: State): Content | null {
@@ -314,8 +376,6 @@ function unknown(cursor: Cursor, type: number, { version, writer }: State): neve
   const start = cursor.offset - 1;
   if (type === PART.keyMetadata && version >= VERSION_VALKEY)
     cursor.reject('Valkey saved this file during a migration of slots; save it again afterwards', start);
-  if (type === PART.keyMetadata && version > VERSION_FIELD_EXPIRY)
-    cursor.reject(`data of a module about a key, which this release can't skip; ${WORKAROUND}`, start);
   if (type === MODULE_WITHOUT_FIELDS)
     cursor.reject(`a value of a module for a release candidate of Redis 4.0; ${WORKAROUND}`, start);
   if (writer !== null)

@@ -2,7 +2,6 @@
  * Turns a snapshot of Redis into commands: SET for short strings, RESTORE for most values, and several
  * commands for large ones.
  */
-import { dumpOf } from '../../store/rdb/dump.ts';
 import { KIND } from '../../store/rdb/kinds.ts';
 import { isString } from '../../store/types/value.ts';
 import {
@@ -10,14 +9,14 @@ import {
   type Command,
   LARGE_BYTES,
   restoreCommand,
+  restoringCommands,
   setCommand,
-  withProducers,
 } from '../commands.ts';
 import { describeLeased, quoted, type ReadCommand, type ReaderOptions } from '../format.ts';
 import { CorruptFile, type Input } from '../input.ts';
 import { flatMapRuns } from '../runs.ts';
 import { type Part, type Piece, readParts, readVersion } from './parts.ts';
-import { decode, relabelled } from './values.ts';
+import { decode, portableDump, relabelled } from './values.ts';
 
 /**
  * Values that take more memory than this are also split into several commands, because even a small
@@ -46,6 +45,7 @@ function commandsIn(part: Part, input: Input, reading: ReaderOptions): Iterable<
   if (part.kind === 'library')
     return [{ args: ['FUNCTION', 'LOAD', 'REPLACE', part.code], database: 0, offset }];
   if (part.kind === 'foreign') reading.leaveOut(part.what, offset);
+  else if (part.kind === 'warning') reading.warn?.(part.text, offset);
   else if (part.kind === 'leased') reading.leaveOut(describeLeased(part.key), offset, part.key);
   else {
     const { database, key, expiresAt } = part;
@@ -82,14 +82,15 @@ function* commandsFor(
     );
   let adding: Iterable<Command> | null = [];
   if (decoded.kind === 'value') {
-    const { value, needsReencoding, dropped } = decoded;
+    const { value, dropped } = decoded;
     for (const what of dropped) reading.leaveOut(what, offset, key);
     adding =
       small && (isString(value) || value.bytes <= LARGE_IN_MEMORY_BYTES) ? null : addingCommands(key, value);
-    if (adding === null) {
-      const payload = (needsReencoding ? dumpOf(value, 0) : null) ?? relabelled(dump);
-      return yield* withProducers(restoreCommand(key, payload, deadline, usage), value);
-    }
+    if (adding === null)
+      return yield* restoringCommands(
+        restoreCommand(key, portableDump(dump, decoded), deadline, usage),
+        value,
+      );
   } else if (first && last) return reading.onEmpty?.();
   if (first) yield ['DEL', key];
   yield* adding;

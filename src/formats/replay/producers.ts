@@ -3,13 +3,12 @@
  * which clients may not send. It also logs a retry, which added nothing, with the ID `*`.
  */
 import { nameOfContent } from '../../store/commands/stream-producers.ts';
-import { KIND } from '../../store/rdb/kinds.ts';
-import { isIntact } from '../../store/rdb/restore.ts';
-import { type Command, withProducers } from '../commands.ts';
+import type { Command } from '../commands.ts';
 import type { ReaderOptions } from '../format.ts';
-import { decode } from '../rdb/values.ts';
+import { NO_EVICTION_WARNING } from '../rdb/parts.ts';
 import { type CommandCheck, described } from './checks.ts';
 import { withoutReleases, XNACK } from './released-entries.ts';
+import { adaptedRestore } from './restores.ts';
 import { streamOptions } from './usual-forms.ts';
 
 /** Redis names a message of IDMPAUTO by a hash of this size. kvorum uses another hash function. */
@@ -36,8 +35,13 @@ export class ProducerReplay {
     const name = args[0]?.toUpperCase();
     if (name === 'SET') return [args];
     if (name === 'XADD') return this.#added(args, (what) => reading.leaveOut(what, offset));
-    // Redis restores the producers in a dump by itself.
-    return this.#accepted(name === 'RESTORE' && !this.#isForeign ? restored(args) : [args], offset, reading);
+    if (name === 'BLESS' && !this.#isForeign) {
+      reading.warn?.(NO_EVICTION_WARNING, offset);
+      return [];
+    }
+    if (name !== 'RESTORE') return this.#accepted([args], offset, reading);
+    const adapted = adaptedRestore(args, this.#isForeign, (what) => reading.leaveOut(what, offset, args[1]));
+    return this.#accepted(adapted, offset, reading);
   }
 
   *#accepted(
@@ -87,15 +91,6 @@ export class ProducerReplay {
  */
 export function isAlreadyRecorded(error: string): boolean {
   return error.includes('IID already exists for this producer');
-}
-
-function restored(args: Command): Iterable<Command> {
-  const [, key = '', , text = ''] = args;
-  const kind = text.charCodeAt(0);
-  if (kind !== KIND.stream4 && kind !== KIND.stream5) return [args];
-  const dump = Buffer.from(text, 'latin1');
-  const decoded = isIntact(dump) ? decode(key, dump) : null;
-  return decoded?.kind === 'value' ? withProducers(args, decoded.value) : [args];
 }
 
 function recordsContentHash([command, , , name = '']: Command): boolean {

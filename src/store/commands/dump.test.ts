@@ -4,6 +4,7 @@
 import { describe, expect, test } from 'vitest';
 import { FORMAT_MAX, FORMAT_OF, FORMAT_FIRST } from '../entry-format.ts';
 import { crc64 } from '../rdb/crc64.ts';
+import { KIND } from '../rdb/kinds.ts';
 import { eventsOf, Harness } from '../testing/harness.ts';
 
 /** Appends a version and a checksum. */
@@ -27,7 +28,63 @@ test('DUMP returns null for a missing key and for a hash whose fields have all e
   expect(harness.run('DUMP', 'key')).toBe(null);
 });
 
+describe.each([
+  [16_378, '\xf0\xfa\x3f\0\0', '\x7f\xff', '\0\xff\xff'],
+  [2_097_146, '\xf0\xfa\xff\x1f\0', '\x7f\xff\xff', '\0\xff\xff\xff'],
+])('a string of the disputed length %i', (length, head, short, long) => {
+  const text = 'x'.repeat(length);
+  const older = FORMAT_OF.disputedLengths - 1;
+
+  function listWith(backLength: string): string {
+    const listpack = Buffer.from(`....\x01\0${head}${text}${backLength}\xff`, 'latin1');
+    listpack.writeUInt32LE(listpack.length);
+    const size = Buffer.from(listpack.subarray(0, 4)).reverse();
+    return sealed(`\x12\x01\x02\x80${size.latin1Slice()}${listpack.latin1Slice()}`, 14);
+  }
+
+  test('is restored with either back length, but in older entries only with the long one', () => {
+    const restore = (format: number, backLength: string) =>
+      new Harness(format).run('RESTORE', 'k', '0', listWith(backLength));
+    const rejected = new Error('ERR Bad data format');
+    expect([short, long, long.slice(1)].map((each) => restore(FORMAT_MAX, each))).toEqual([
+      'OK',
+      'OK',
+      rejected,
+    ]);
+    expect([short, long].map((each) => restore(older, each))).toEqual([rejected, 'OK']);
+  });
+
+  test.each([
+    ['RPUSH k', older, '\x12\x01\x02', 10],
+    ['RPUSH k', FORMAT_MAX, '\x12\x01\x01', 10],
+    ['XADD k 1 f', older, String.fromCharCode(KIND.stream2), 10],
+    ['XADD k 1 f', FORMAT_MAX, String.fromCharCode(KIND.stream5), 14],
+  ])(
+    'after %s in format %i, the dump begins with %j, has version %i, and restores',
+    (write, format, start, version) => {
+      const harness = new Harness(format);
+      harness.run(...write.split(' '), text);
+      const dump = String(harness.run('EVAL', "return redis.call('DUMP', 'k')", '0'));
+      expect([dump.slice(0, start.length), dump.charCodeAt(dump.length - 10)]).toEqual([start, version]);
+      expect(harness.run('RESTORE', 'copy', '0', dump)).toBe('OK');
+      expect(harness.run('DUMP', 'copy') === dump).toBe(true);
+    },
+  );
+});
+
 describe('RESTORE', () => {
+  test('accepts a hash with a template from format 15 on, and not in the older RDB versions of Dragonfly', () => {
+    const body = '\x1f\x01\x01\x01f\x01v';
+    const rejected = new Error('ERR Bad data format');
+    const harness = new Harness();
+    expect(harness.run('RESTORE', 'k', '0', sealed(body, 9))).toEqual(rejected);
+    expect(harness.run('RESTORE', 'k', '0', sealed(body, 15))).toBe('OK');
+    expect(harness.run('HGET', 'k', 'f')).toBe('v');
+    expect(new Harness(FORMAT_OF.hashTemplates - 1).run('RESTORE', 'k', '0', sealed(body, 15))).toEqual(
+      rejected,
+    );
+  });
+
   test('validates its arguments in the same order as Redis', () => {
     const { harness, dump } = dumped('SET', 'key', 'value');
     const corrupt = `${dump.slice(0, -1)}?`;

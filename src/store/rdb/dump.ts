@@ -9,10 +9,11 @@ import { ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { javaScriptText, WHOLE_MAX } from '../base/double.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
 import { invariant } from '../base/invariant.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { BloomFilter } from '../types/bloom.ts';
 import { type Field, Hash } from '../types/hash.ts';
 import { List } from '../types/list.ts';
-import { LISTPACK_BYTES, stringBytes } from '../types/listpack.ts';
+import { hasDisputedLength, LISTPACK_BYTES, stringBytes } from '../types/listpack.ts';
 import { MemberSet } from '../types/set.ts';
 import { SortedSet } from '../types/sorted-set.ts';
 import { Stream } from '../types/stream.ts';
@@ -42,16 +43,17 @@ const FIRST_BUFFER_BYTES_MAX = 2048;
 
 /**
  * Returns the dump of the value as of `now`; null if the dump could exceed the maximum string length. For
- * collections, the limit is applied to their size in memory, which is larger than the dump.
+ * collections, the limit is applied to their size in memory, which is larger than the dump. `format`: that of
+ * the log entry.
  */
-export function dumpOf(value: Value, now: number): string | null {
+export function dumpOf(value: Value, now: number, format: number = FORMAT_MAX): string | null {
   const bytes = isString(value) ? value.length + STRING_OVERHEAD_BYTES : value.bytes + FOOTER_BYTES;
   if (bytes > MAX_STRING_BYTES) return null;
   // The buffer doubles as it grows, and is then copied into a string.
   meter.charge(3 * bytes);
   if (value instanceof JsonDocument && !fitsDump(value)) return null;
   const writer = new ByteWriter(Math.min(bytes, FIRST_BUFFER_BYTES_MAX));
-  const version = write(value, now, writer);
+  const version = write(value, now, writer, format >= FORMAT_OF.disputedLengths);
   writer.byte(version);
   writer.byte(0);
   writer.bytes(crc64(writer.view()));
@@ -59,16 +61,16 @@ export function dumpOf(value: Value, now: number): string | null {
 }
 
 /** Writes the kind and the value. Returns the RDB version that this kind requires. */
-function write(value: Value, now: number, writer: ByteWriter): number {
+function write(value: Value, now: number, writer: ByteWriter, knowsDispute: boolean): number {
   if (isString(value)) {
     writer.byte(KIND.string);
     writeText(writer, textOf(value));
-  } else if (value instanceof List) writeList(value, writer);
+  } else if (value instanceof List) writeList(value, writer, knowsDispute);
   else if (value instanceof JsonDocument) writeJson(value, writer);
   else if (value instanceof Hash) return writeHash(value, now, writer);
   else if (value instanceof MemberSet) writeSet(value, writer);
   else if (value instanceof SortedSet) writeSortedSet(value, writer);
-  else if (value instanceof Stream) return writeStream(value, writer);
+  else if (value instanceof Stream) return writeStream(value, writer, knowsDispute);
   else {
     invariant(value instanceof BloomFilter, `cannot dump a value of type ${value.type}`);
     writer.byte(KIND.module);
@@ -77,25 +79,31 @@ function write(value: Value, now: number, writer: ByteWriter): number {
   return VERSION;
 }
 
-function writeList(list: List, writer: ByteWriter): void {
-  const nodes: Buffer[] = [];
+function writeList(list: List, writer: ByteWriter, knowsDispute: boolean): void {
+  /** A string is the element of a plain node. */
+  const nodes: (Buffer | string)[] = [];
   let elements: string[] = [];
   let bytes = LISTPACK_BYTES;
+  const endNode = (): void => {
+    // A disputed string is larger than a node, so it is always alone.
+    const [first = ''] = elements;
+    nodes.push(knowsDispute && hasDisputedLength(first) ? first : listpackOf(elements));
+    elements = [];
+    bytes = LISTPACK_BYTES;
+  };
   list.visit(0, list.size, (element) => {
-    if (elements.length > 0 && bytes + element.length + LIST_ELEMENT_OVERHEAD_BYTES > LIST_NODE_BYTES_MAX) {
-      nodes.push(listpackOf(elements));
-      elements = [];
-      bytes = LISTPACK_BYTES;
-    }
+    if (elements.length > 0 && bytes + element.length + LIST_ELEMENT_OVERHEAD_BYTES > LIST_NODE_BYTES_MAX)
+      endNode();
     elements.push(element);
     bytes += stringBytes(element);
   });
-  nodes.push(listpackOf(elements));
+  endNode();
   writer.byte(KIND.listListpacks);
   writeInteger(writer, nodes.length);
   for (const node of nodes) {
-    writeInteger(writer, NODE.packed);
-    writeBlob(writer, node);
+    writeInteger(writer, typeof node === 'string' ? NODE.plain : NODE.packed);
+    if (typeof node === 'string') writeText(writer, node);
+    else writeBlob(writer, node);
   }
 }
 

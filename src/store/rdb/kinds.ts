@@ -35,17 +35,25 @@ export const KIND = {
   stream4: 26,
   /** Redis 8.8: with pending entries that are not assigned to a consumer. */
   stream5: 27,
+  /** Redis 8.10: a hash with all its fields first, and then the values in a listpack or as strings. */
+  hashTemplateListpack: 29,
+  hashTemplate: 31,
 } as const;
 
 /** Content of a list node: one element, or a listpack of several. */
 export const NODE = { plain: 1, packed: 2 } as const;
 
+/** How the fields of a hash template are stored. */
+export const TEMPLATE_FIELDS = { listpack: 0, strings: 1 } as const;
+
 /** The RDB version that Redis 7.0 writes. */
 export const VERSION = 10;
 /** The first RDB version with hash field expiry. */
 export const VERSION_FIELD_EXPIRY = 12;
-/** The first RDB version with stream entries that XNACK has released. */
-export const VERSION_RELEASED_ENTRIES = 14;
+/** The first RDB version with the kind `stream5`. */
+export const VERSION_STREAM5 = 14;
+/** The first RDB version with hash templates. Dragonfly uses their kinds for other types in older ones. */
+export const VERSION_TEMPLATES = 15;
 /** The RDB version of Redis 8.8, the newest that entries of formats 6 to 10 accept. It must not change. */
 export const VERSION_NEWEST = 14;
 /** The RDB version of Valkey 9. From this version on, kinds above 21 are specific to Valkey. */

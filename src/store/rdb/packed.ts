@@ -12,11 +12,18 @@
  *             0xc0 i16le | 0xd0 i32le | 0xe0 i64le | 0xf0 i24le | 0xfe i8 | 1111nnnn n - 1
  * intset   := 2, 4 or 8:u32le  integers:u32le  integer*
  * ```
+ *
+ * Three lengths of a string in a listpack are *disputed*: those whose back length is the largest that fits in
+ * two, three or four bytes. Redis 8.8.0 to 8.10.2 use that many bytes, and all other servers one more. No
+ * bytes are valid for both, and a server crashes when a client reads the other form. Later releases convert
+ * the short form, but only in the RDB versions 14 and 15. So kvorum reads both forms, and keeps such strings
+ * out of listpacks. A stream has no other encoding; see `streams.ts`.
  */
 import { ByteReader } from '../base/bytes.ts';
 import { type Integer, integerText, parseInteger } from '../base/integer.ts';
 import { writeLatin1 } from '../base/latin1.ts';
-import { LISTPACK_BYTES } from '../types/listpack.ts';
+import { FORMAT_OF } from '../entry-format.ts';
+import { DISPUTED_LENGTHS, LISTPACK_BYTES } from '../types/listpack.ts';
 import { type DumpReader, readInt64, readSmallInteger } from './primitives.ts';
 
 const END = 0xff;
@@ -24,6 +31,19 @@ const END = 0xff;
 const UNKNOWN_COUNT = 0xffff;
 
 // --- Listpacks ---------------------------------------------------------------------------------------------
+
+/** Size of the encoding 0xf0, which precedes a long string. */
+const LONG_STRING_HEAD_BYTES = 5;
+const DISPUTED_HEADS: readonly Buffer[] = DISPUTED_LENGTHS.map((length) => {
+  const head = Buffer.alloc(LONG_STRING_HEAD_BYTES, 0xf0);
+  head.writeUInt32LE(length, 1);
+  return head;
+});
+
+/** Searches a listpack without decoding it, so it also finds strings that only contain such bytes. */
+export function mayHaveDisputedString(listpack: Buffer): boolean {
+  return DISPUTED_HEADS.some((head) => listpack.includes(head));
+}
 
 /** Returns the elements of a listpack in a dump. */
 export function readListpack(bytes: Buffer, dump: DumpReader): string[] {
@@ -38,7 +58,10 @@ export function readListpack(bytes: Buffer, dump: DumpReader): string[] {
     elements.push(readElement(reader));
     const length = reader.offset - start;
     if (length < 0x80) expectLengthByte(reader, length);
-    else for (const byte of backLength(length)) expectLengthByte(reader, byte);
+    else {
+      const isShort = reader.peek() !== 0 && dump.format >= FORMAT_OF.disputedLengths;
+      for (const byte of backLength(length, isShort)) expectLengthByte(reader, byte);
+    }
   }
   reader.byte('the end of a listpack');
   if (reader.remaining > 0) reader.fail('corrupt listpack: trailing bytes');
@@ -78,16 +101,15 @@ function readElement(reader: ByteReader): string {
 
 /**
  * Encodes the length that follows an element: 7 bits per byte, most significant first. All bytes but the
- * first have the high bit set.
+ * first have the high bit set. `isShort`: the form for a disputed string.
  */
-function backLength(length: number): number[] {
+function backLength(length: number, isShort: boolean): number[] {
   const bytes = [length & 0x7f];
   for (let rest = Math.floor(length / 128); rest > 0; rest = Math.floor(rest / 128)) {
     bytes[0] = (bytes[0] ?? 0) | 0x80;
     bytes.unshift(rest & 0x7f);
   }
-  // Redis uses an extra byte for the largest number that would fit in each size.
-  if (length === 16_383 || length === 2_097_151 || length === 268_435_455) {
+  if (!isShort && DISPUTED_LENGTHS.includes(length - LONG_STRING_HEAD_BYTES)) {
     bytes[0] = (bytes[0] ?? 0) | 0x80;
     bytes.unshift(0);
   }
@@ -97,7 +119,8 @@ function backLength(length: number): number[] {
 /** Upper bound of the encoding and the back length of an element, apart from its characters. */
 const ELEMENT_OVERHEAD_BYTES_MAX = 10;
 
-export function listpackOf(elements: readonly string[]): Buffer {
+/** `isShort`: whether disputed strings get the short form. */
+export function listpackOf(elements: readonly string[], isShort = false): Buffer {
   let bytesMax = LISTPACK_BYTES;
   for (const { length } of elements) bytesMax += length + ELEMENT_OVERHEAD_BYTES_MAX;
   const bytes = Buffer.allocUnsafe(bytesMax);
@@ -108,7 +131,7 @@ export function listpackOf(elements: readonly string[]): Buffer {
     at = number === undefined ? writeString(bytes, at, element) : writeNumber(bytes, at, number);
     const length = at - start;
     if (length < 0x80) bytes[at++] = length;
-    else for (const byte of backLength(length)) bytes[at++] = byte;
+    else for (const byte of backLength(length, isShort)) bytes[at++] = byte;
   }
   bytes[at++] = END;
   bytes.writeUInt32LE(at, 0);

@@ -1,5 +1,5 @@
 /**
- * Reads dumps from kvorum, Redis 2.6 to 8.8 and Valkey 9, except for kinds that no server has written since
+ * Reads dumps from kvorum, Redis 2.6 to 8.10 and Valkey 9, except for kinds that no server has written since
  * Redis 2.6. Newer servers give each new encoding a new kind, so their dumps of known kinds are read too. The
  * input is untrusted: invalid bytes cause a `FormatError` before much memory is allocated and before an
  * invalid value is built.
@@ -17,7 +17,16 @@ import type { Value } from '../types/value.ts';
 import { readBloom } from './bloom.ts';
 import { crc64 } from './crc64.ts';
 import { isJsonDump, readJson } from './json.ts';
-import { FOOTER_BYTES, KIND, NODE, VERSION_FIELD_EXPIRY, VERSION_NEWEST, VERSION_VALKEY } from './kinds.ts';
+import {
+  FOOTER_BYTES,
+  KIND,
+  NODE,
+  TEMPLATE_FIELDS,
+  VERSION_FIELD_EXPIRY,
+  VERSION_NEWEST,
+  VERSION_TEMPLATES,
+  VERSION_VALKEY,
+} from './kinds.ts';
 import { readIntset, readListpack, readZiplist } from './packed.ts';
 import { DumpReader, readCount, readInt64, readString, readText, readUnsigned } from './primitives.ts';
 import { readStream } from './streams.ts';
@@ -106,6 +115,11 @@ function read(reader: DumpReader, version: number): Value {
     case KIND.hashDeadlinesListpack:
       readInt64(reader, 'the earliest expiry time');
       return readListpackWithExpiry(reader);
+    case KIND.hashTemplateListpack:
+    case KIND.hashTemplate:
+      if (version < VERSION_TEMPLATES || reader.format < FORMAT_OF.hashTemplates)
+        reader.fail(`corrupt dump: unknown type ${kind}`);
+      return readTemplateHash(reader, kind);
     case KIND.sortedSetText:
       return sortedSetOf(readScored(reader, readScoreText), reader);
     case KIND.sortedSet:
@@ -167,7 +181,7 @@ function listOf(elements: Iterable<string>, reader: DumpReader): List {
 
 // --- Sets and hashes ---------------------------------------------------------------------------------------
 
-function setOf(members: Iterable<string>, reader: DumpReader): MemberSet {
+export function setOf(members: Iterable<string>, reader: DumpReader): MemberSet {
   const set = new MemberSet();
   for (const member of members) if (!set.add(member)) reader.flaw('a repeated member');
   if (set.vanishes) reader.flaw('no elements');
@@ -188,6 +202,24 @@ function hashOf(elements: Iterable<string>, reader: DumpReader): Hash {
   if (field !== null) reader.fail('corrupt hash: field without a value');
   if (hash.vanishes) reader.flaw('no elements');
   return hash;
+}
+
+/** Reads all fields, and then their values. A listpack of values begins with an ID of the template. */
+function readTemplateHash(reader: DumpReader, kind: number): Hash {
+  const form = readUnsigned(reader, 'the encoding of the fields');
+  if (form !== TEMPLATE_FIELDS.listpack && form !== TEMPLATE_FIELDS.strings)
+    reader.fail(`corrupt hash: unknown encoding ${form} of the fields`);
+  const packed = (): string[] => readListpack(readString(reader, 'a hash'), reader);
+  const fields = form === TEMPLATE_FIELDS.listpack ? packed() : [...readTexts(reader)];
+  if (kind === KIND.hashTemplate) reader.expectElements(fields.length);
+  const values =
+    kind === KIND.hashTemplate ? fields.map(() => readText(reader, 'a value')) : packed().slice(1);
+  if (values.length !== fields.length)
+    reader.fail(`corrupt hash: ${values.length} values for ${fields.length} fields`);
+  return hashOf(
+    fields.flatMap((field, at) => [field, values[at] ?? '']),
+    reader,
+  );
 }
 
 /** Reads fields, each followed by its value and its expiry time, or -1 for none. */

@@ -15,10 +15,15 @@
  *
  * Redis 8.6 adds the idempotent producers to a stream. Redis 8.8 adds the IDs that XNACK released to each
  * group.
+ *
+ * Servers disagree on the listpack of a string with a disputed length (see `packed.ts`). A stream that has
+ * one is written exactly as Redis 8.8 writes it. Every server that knows that kind reads it correctly, and
+ * the others reject it.
  */
 import { LargeMap } from '../base/large-map.ts';
 import type { ByteWriter } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
+import { DISPUTED_BYTES_MIN, hasDisputedLength } from '../types/listpack.ts';
 import { Stream } from '../types/stream.ts';
 import type { StreamEntry } from '../types/stream-entries.ts';
 import { type StreamGroup, UNKNOWN_READS } from '../types/stream-group.ts';
@@ -27,7 +32,7 @@ import { readsUpTo } from '../types/stream-lag.ts';
 import { NODE_ENTRIES_MAX, type StreamNode } from '../types/stream-node.ts';
 import { SECONDS_DEFAULT, SIZE_DEFAULT, StreamProducers } from '../types/stream-producers.ts';
 import { FORMAT_OF } from '../entry-format.ts';
-import { KIND, VERSION, VERSION_RELEASED_ENTRIES } from './kinds.ts';
+import { KIND, VERSION, VERSION_STREAM5 } from './kinds.ts';
 import { listpackOf, readListpack } from './packed.ts';
 import {
   type DumpReader,
@@ -59,13 +64,27 @@ function numbersOf(id: StreamId): [bigint, bigint] {
 
 // --- Writing -----------------------------------------------------------------------------------------------
 
-/** Writes the kind and the value, and returns their RDB version. Only released entries need Redis 8.8. */
-export function writeStream(stream: Stream, writer: ByteWriter): number {
+export function hasDisputedString({ nodes }: Stream): boolean {
+  let isFound = false;
+  nodes.visit(0, nodes.size, (node) => {
+    isFound ||= node.listpackBytes > DISPUTED_BYTES_MIN && elementsOf(node).some(hasDisputedLength);
+  });
+  return isFound;
+}
+
+/** Whether the dump of the stream has the kind of Redis 8.8. */
+function needsStream5(stream: Stream, knowsDispute: boolean): boolean {
   let hasReleased = false;
   stream.groups.visit(0, stream.groups.size, ({ released }) => {
     hasReleased ||= released.size > 0;
   });
-  writer.byte(hasReleased ? KIND.stream5 : KIND.stream2);
+  return hasReleased || (knowsDispute && hasDisputedString(stream));
+}
+
+/** Writes the kind and the value, and returns their RDB version. */
+export function writeStream(stream: Stream, writer: ByteWriter, knowsDispute: boolean): number {
+  const isStream5 = needsStream5(stream, knowsDispute);
+  writer.byte(isStream5 ? KIND.stream5 : KIND.stream2);
   const nodes: StreamNode[] = [];
   stream.nodes.visit(0, stream.nodes.size, (node) => {
     // Skip empty nodes, which Redis does not have.
@@ -74,17 +93,17 @@ export function writeStream(stream: Stream, writer: ByteWriter): number {
   writeInteger(writer, nodes.length);
   for (const node of nodes) {
     writeText(writer, node.first);
-    writeBlob(writer, listpackOf(elementsOf(node)));
+    writeBlob(writer, listpackOf(elementsOf(node), knowsDispute));
   }
   writeInteger(writer, stream.size);
   for (const id of [stream.lastId, stream.firstId, stream.maxDeletedId]) writeId(writer, id);
   writeInteger(writer, stream.entriesAdded);
   writeInteger(writer, stream.groups.size);
-  stream.groups.visit(0, stream.groups.size, (group) => writeGroup(group, writer, hasReleased));
-  if (!hasReleased) return VERSION;
+  stream.groups.visit(0, stream.groups.size, (group) => writeGroup(group, writer, isStream5));
+  if (!isStream5) return VERSION;
   // As in the older layout, idempotent producers are left out.
   for (const number of [SECONDS_DEFAULT, SIZE_DEFAULT, 0, 0, 0]) writeInteger(writer, number);
-  return VERSION_RELEASED_ENTRIES;
+  return VERSION_STREAM5;
 }
 
 function writeId(writer: ByteWriter, id: StreamId): void {

@@ -8,6 +8,14 @@ import { parseInteger } from '../base/integer.ts';
 /** Size of the header and the end mark. */
 export const LISTPACK_BYTES = 7;
 
+/** The lengths of strings on whose encoding servers disagree: see `rdb/packed.ts`. */
+export const DISPUTED_BYTES_MIN = 16_378;
+export const DISPUTED_LENGTHS: readonly number[] = [DISPUTED_BYTES_MIN, 2_097_146, 268_435_450];
+
+export function hasDisputedLength({ length }: string): boolean {
+  return length >= DISPUTED_BYTES_MIN && DISPUTED_LENGTHS.includes(length);
+}
+
 /** Longest text of a 64-bit integer. */
 const INTEGER_CHARACTERS_MAX = 20;
 

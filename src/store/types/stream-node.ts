@@ -4,7 +4,13 @@
  * Redis: after {@link NODE_ENTRIES_MAX} entries, including deleted ones, or after {@link NODE_BYTES_MAX}.
  */
 import { meter } from '../base/meter.ts';
-import { integerBytes, LISTPACK_BYTES, stringBytes } from './listpack.ts';
+import {
+  DISPUTED_BYTES_MIN,
+  hasDisputedLength,
+  integerBytes,
+  LISTPACK_BYTES,
+  stringBytes,
+} from './listpack.ts';
 import { StreamEntries, type StreamEntry } from './stream-entries.ts';
 import { distances, type StreamId } from './stream-id.ts';
 
@@ -29,6 +35,20 @@ export interface Owner {
 export interface NodeState extends Pick<StreamNode, 'first' | 'last' | 'deleted' | 'listpackBytes'> {
   readonly fields: readonly string[];
   readonly entries: readonly StreamEntry[];
+}
+
+let hasMetDisputed = false;
+
+/**
+ * Whether any stream of this process has ever had a string of a disputed length. This only saves a search:
+ * it differs between nodes, so no command may depend on it.
+ */
+export function hasMetDisputedString(): boolean {
+  return hasMetDisputed;
+}
+
+function noteStrings(strings: readonly string[]): void {
+  hasMetDisputed ||= strings.some(hasDisputedLength);
 }
 
 export class StreamNode {
@@ -71,6 +91,8 @@ export class StreamNode {
     const entries = new StreamEntries(state.first, state.fields);
     for (const { id, fields, values } of state.entries) entries.push(id, fields, values);
     entries.shrink();
+    if (state.listpackBytes > DISPUTED_BYTES_MIN)
+      noteStrings([state.fields, ...state.entries.flatMap(({ fields, values }) => [fields, values])].flat());
     return new StreamNode(owner, entries, state.last, state.deleted, state.listpackBytes);
   }
 
@@ -103,6 +125,7 @@ export class StreamNode {
     }
     for (const value of values) bytes += stringBytes(value);
     this.listpackBytes += bytes;
+    if (this.listpackBytes > DISPUTED_BYTES_MIN) noteStrings([...fields, ...values]);
     this.entries.push(id, shared ? this.entries.fields : fields, values);
     this.last = id;
   }

@@ -118,7 +118,7 @@ export async function* entriesIn(
   try {
     yield* flatMapRuns(readParts(snapshot, version, Infinity), (part): Entry[] => {
       if (part.kind === 'library') return [part];
-      if (part.kind === 'foreign' || part.database !== (only ?? part.database)) return [];
+      if (!('database' in part) || part.database !== (only ?? part.database)) return [];
       if (part.kind !== 'value') return [part];
       const { database, key, expiresAt, dump } = part;
       return [{ kind: 'dump', database, key, expiresAt, dump: dump.toString('latin1') }];

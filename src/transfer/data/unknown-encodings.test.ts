@@ -6,7 +6,7 @@ import { offlineOrigin } from './origin.ts';
 import type { Read } from './scan.ts';
 import { buildingCommands, readKeys } from './stored-keys.ts';
 
-const UNKNOWN = withFooter([Buffer.of(29, 0)], 15).toString('latin1');
+const UNKNOWN = withFooter([Buffer.of(48, 0)], 15).toString('latin1');
 
 function replyOf(value: unknown): Reply {
   if (Array.isArray(value)) return value.map(replyOf);

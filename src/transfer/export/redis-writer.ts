@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { CliError } from '../../common/cli-error.ts';
 import { type Command, requestBytes, restoreCommand } from '../../formats/commands.ts';
 import { quoted } from '../../formats/format.ts';
+import { mayBeDisputed } from '../../formats/rdb/disputed.ts';
 import { producerCommands } from '../../formats/stream-commands.ts';
 import { infoOf, type Reply, ReplyError } from '../../resp-client/replies.ts';
 import { keySlot } from '../../store/slots/slot.ts';
@@ -98,7 +99,7 @@ export class RedisWriter {
     await writes.delete(keys.filter((key) => !found.has(key)));
     const present = keys.flatMap((key) => found.get(key) ?? []);
     const restores = present.flatMap(({ key, content, expiresAt }) =>
-      typeof content === 'string' && content.length <= this.#dialect.dumpBytesMax
+      typeof content === 'string' && content.length <= this.#dialect.dumpBytesMax && !mayBeDisputed(content)
         ? [restoreCommand(key, content, expiresAt)]
         : [],
     );

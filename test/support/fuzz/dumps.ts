@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Input } from '../../../src/formats/input.ts';
 import { dumpOf } from '../../../src/store/rdb/dump.ts';
 import { readParts, readVersion, withFooter } from '../../../src/formats/rdb/parts.ts';
-import { FOOTER_BYTES, KIND, VERSION_FIELD_EXPIRY } from '../../../src/store/rdb/kinds.ts';
+import { FOOTER_BYTES, KIND, VERSION_TEMPLATES } from '../../../src/store/rdb/kinds.ts';
 import { FuzzedStore, KEY } from './store.ts';
 
 const FIXTURES = join(import.meta.dirname, '../../fixtures');
@@ -31,6 +31,8 @@ const RARE_KINDS: readonly (readonly [number, string])[] = [
   [KIND.hashAbsolute, '\x02\0\x01a\x011\x81\0\0\x02\0\0\0\0\0\x01b\x012'],
   [KIND.hashAbsoluteListpack, `\x17\x17\0\0\0\x03\0\x81a\x02\x81b\x02\xf4${FAR_FUTURE}\x09\xff`],
   [KIND.hashDeadlines, `${FAR_FUTURE}\x02\0\x01a\x011\x05\x01b\x012`],
+  [KIND.hashTemplateListpack, '\x01\x01\x01a\x0c\x0c\0\0\0\x02\0\0\x01\x81b\x02\xff'],
+  [KIND.hashTemplate, '\0\x0d\x0d\0\0\0\x02\0\x81a\x02\x81b\x02\xff\x011\xc0\x02'],
 ];
 
 /** Adds the version and a valid checksum. */
@@ -60,6 +62,6 @@ export async function validDumps(): Promise<string[]> {
     dumps.push(store.run('DUMP', KEY) as string);
   }
   for (const [kind, body] of RARE_KINDS)
-    dumps.push(sealed(String.fromCharCode(kind) + body, VERSION_FIELD_EXPIRY));
+    dumps.push(sealed(String.fromCharCode(kind) + body, VERSION_TEMPLATES));
   return dumps.filter((dump) => dump.length <= DUMP_BYTES_MAX);
 }

@@ -4,7 +4,7 @@ import { catalogue, resolve } from '../../../src/server/commands/table.ts';
 import { RequestParser } from '../../../src/server/resp/parser.ts';
 import { Permissions } from '../../../src/store/acl/permissions.ts';
 import { UserRules } from '../../../src/store/acl/rules.ts';
-import { VERSION, VERSION_NEWEST, VERSION_VALKEY } from '../../../src/store/rdb/kinds.ts';
+import { VERSION, VERSION_NEWEST, VERSION_TEMPLATES, VERSION_VALKEY } from '../../../src/store/rdb/kinds.ts';
 import { dumpLibraries } from '../../../src/store/scripts/function-dump.ts';
 import { call } from '../../../src/store/testing/harness.ts';
 import type { Random } from '../../sim/random.ts';
@@ -76,7 +76,7 @@ const DUMPS_BY_KIND: readonly string[][] = [...Map.groupBy(await validDumps(), (
 
 const restore: Fuzzer = (random, store) => {
   const body = mutate(random, { samples: random.pick(DUMPS_BY_KIND).map(bodyOf) });
-  const version = random.pick([VERSION, VERSION_NEWEST, VERSION_NEWEST, VERSION_VALKEY]);
+  const version = random.pick([VERSION, VERSION_NEWEST, VERSION_TEMPLATES, VERSION_VALKEY]);
   return write(store, 'RESTORE', KEY, '0', sealed(body, version), 'REPLACE');
 };
 
