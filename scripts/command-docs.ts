@@ -154,8 +154,22 @@ As in Valkey, scripts may write \`server\` instead of \`redis\`. That name is no
 \`INFO\`, \`HELLO\` and scripts report Redis 8.6.0, because client libraries treat the version as a lower bound: a lower one could only disable
 features that work. \`kvorum_version\` in \`INFO\` is the kvorum release.
 
-Despite the version, kvorum has no vector sets, search, time series, or eviction policies \`allkeys-lrm\` and \`volatile-lrm\`.
-The arrays of Redis 8.8 are not supported either. Use \`COMMAND INFO\` to check whether a command is available.
+## What Redis 8.8 has and kvorum lacks
+
+| feature | commands or settings |
+|---|---|
+| arrays | \`ARCOUNT\`, \`ARDEL\`, \`ARDELRANGE\`, \`ARGET\`, \`ARGETRANGE\`, \`ARGREP\`, \`ARINFO\`, \`ARINSERT\`, \`ARLASTITEMS\`, \`ARLEN\`, \`ARMGET\`, \`ARMSET\`, \`ARNEXT\`, \`AROP\`, \`ARRING\`, \`ARSCAN\`, \`ARSEEK\`, \`ARSET\` |
+| vector sets | \`VADD\`, \`VCARD\`, \`VDIM\`, \`VEMB\`, \`VGETATTR\`, \`VINFO\`, \`VISMEMBER\`, \`VLINKS\`, \`VRANDMEMBER\`, \`VRANGE\`, \`VREM\`, \`VSETATTR\`, \`VSIM\` |
+| search and time series | \`FT.*\`, \`TS.*\` |
+| probabilistic types other than Bloom filters and HyperLogLogs | \`CF.*\`, \`CMS.*\`, \`TDIGEST.*\`, \`TOPK.*\` |
+| other modules | \`MODULE LOAD\`, \`loadmodule\` |
+| eviction of the least recently modified keys | \`allkeys-lrm\`, \`volatile-lrm\` |
+| notifications about single hash fields, and about arrays | the flags \`S\`, \`T\`, \`I\`, \`V\` and \`a\` of \`notify-keyspace-events\` |
+| statistics of CPU time, memory and traffic for each slot | \`CLUSTER SLOT-STATS\` has only \`key-count\` |
+| Unix sockets, and renamed commands | \`unixsocket\`, \`rename-command\` |
+| Redis's own replication, resharding and debugging | the [unsupported commands](#unsupported-commands) |
+
+Use \`COMMAND INFO\` to check whether a command is available.
 Libraries that need search, such as LangGraph's checkpointer and Redis OM, get \`ERR unknown command\`, which the node [reports](../operations/monitoring.md#limits).
 `;
 
