@@ -8,4 +8,5 @@ export const COMMAND_LINE_STEPS: readonly (Step | StepElsewhere)[] = [
   { entry: 'Pass `--separately` to undo a flush', test: 'src/history/undo.test.ts' },
   { entry: 'Give `kvorum undo` the location', test: 'test/suites/system/backup-undo.test.ts' },
   { entry: '`kvorum doctor` warns of a cluster', test: 'src/cli/doctor.test.ts' },
+  { entry: 'Export with `--format resp`', test: 'test/suites/system/encodings.test.ts' },
 ];
