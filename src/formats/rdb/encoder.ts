@@ -52,7 +52,8 @@ export function rdbEncoder(now: number, version: number = VERSION, isFixed = fal
       if (entry.kind === 'dump' && entry.dump.charCodeAt(0) === KIND.stream5 && mayBeDisputed(entry.dump)) {
         const what = `the stream ${quoted(entry.key)}, which has a string of a length that Redis 8.8 encodes differently`;
         // Under an older version, Redis 8.12 would misread it.
-        if (isFixed && version < VERSION_STREAM5) throw new Unrepresentable(`${what}, except in a file`);
+        if (isFixed && version < VERSION_STREAM5)
+          throw new Unrepresentable(`${what}, in a pipe; export to a file`);
         warning ??= `only Redis 8.8 or later can load this file, because of ${what}; for another server, use the format resp`;
       }
       const database = entry.kind === 'library' ? selected : (entry.database ?? 0);

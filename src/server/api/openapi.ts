@@ -183,7 +183,7 @@ async function siteOf(routes: readonly Described[]): Promise<{ readonly app: Fas
             type: 'http',
             scheme: 'bearer',
             description:
-              'The password of the user default, or the cluster secret for changes of the cluster.',
+              'The password of the user default, user:password, or the cluster secret for changes of the cluster.',
           },
         },
       },

@@ -82,6 +82,12 @@ const UNSUPPORTED: readonly Unsupported[] = [
     harmless: /^no$/,
     remedy: 'a node does not encrypt its files; remove it, and put data-dir on an encrypted volume',
   },
+  {
+    names: 'lua-enable-insecure-api',
+    harmless: /^no$/,
+    remedy: 'scripts never get those functions; remove it',
+  },
+  { names: 'mptcp repl-mptcp', harmless: /^no$/, remedy: 'a node uses plain TCP; remove it' },
   { names: 'tls-auth-clients', harmless: /^(?:no|optional)$/, remedy: NO_CLIENT_CERTIFICATES },
   { names: 'tls-auth-clients-user', harmless: /^off$/, remedy: 'use tls-cert-users' },
   { names: 'tls-ca-cert-dir', remedy: 'put the CAs into one file, and name it with tls-ca' },

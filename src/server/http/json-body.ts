@@ -11,6 +11,10 @@ import { limitParts } from '../../store/limit-errors.ts';
 import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
 
 declare module 'fastify' {
+  interface FastifyInstance {
+    /** A route that writes its own response must call this when it no longer needs the JSON body. */
+    readonly releaseBody: (request: FastifyRequest) => void;
+  }
   interface FastifyContextConfig {
     /** Whether numbers in arrays are command arguments, which the route receives as strings. */
     readonly numberArguments?: boolean;
@@ -41,12 +45,16 @@ export function addJsonParser(app: FastifyInstance): void {
       done(error ?? repeatedFieldError(body, value), value),
     );
   });
-  // Runs for errors, too, and when the client has disconnected.
-  app.addHook('onSend', (request, _reply, _payload, next) => {
+  const release = (request: FastifyRequest): void => {
     open -= counts.get(request) ?? 0;
     counts.delete(request);
+  };
+  // Runs for errors, too, and when the client has disconnected, but not if the route writes the response.
+  app.addHook('onSend', (request, _reply, _payload, next) => {
+    release(request);
     next();
   });
+  app.decorate('releaseBody', release);
 }
 
 function encodingError({ headers }: FastifyRequest, body: Buffer): HttpError | null {

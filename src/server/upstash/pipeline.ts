@@ -4,6 +4,7 @@
  */
 import { MERGED_COMMANDS_MAX } from '../../common/frame.ts';
 import { type Call, mayWrite } from '../../store/command.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { END_OF_MERGED } from '../../store/merged-calls.ts';
 import { resolve } from '../commands/table.ts';
 import { type Caller, checkPermissions } from '../http/admission.ts';
@@ -12,7 +13,7 @@ import { HttpError } from '../http/errors.ts';
 import { bytesFrom } from '../http/json-bytes.ts';
 import { canMerge, spansSlots } from '../http/merged-request.ts';
 import { show, submitCommand, submitTransaction } from '../http/submission.ts';
-import type { Json } from '../json/json-reply.ts';
+import { errorIn, type Json } from '../json/json-reply.ts';
 import { errorResponseOf, type Response, responseOf } from './reply.ts';
 
 const NO_COMMAND = 'a command must be a JSON array of strings, numbers and booleans, with its name first';
@@ -29,10 +30,16 @@ export function rejectionOf(error: unknown): HttpError {
   throw error;
 }
 
+export function isOutage({ code }: HttpError): boolean {
+  return code === 'CLUSTERDOWN' || code === 'UNKNOWN';
+}
+
 export class Pipeline {
   readonly #caller: Caller;
   /** Otherwise each further command would wait for a leader, and could overtake an unknown outcome. */
   #isStopped = false;
+  /** Until then, an outage fails the whole request, which clients report more clearly. */
+  #hasReplies = false;
 
   /** The caller must not be provisional, because the request cannot be served again. */
   constructor(caller: Caller) {
@@ -71,7 +78,7 @@ export class Pipeline {
 
   #extends(calls: readonly Call[], call: Call | string[] | HttpError): boolean {
     if (!('command' in call) || calls.length === MERGED_COMMANDS_MAX) return false;
-    return !spansSlots(this.#caller, [calls[0] as Call, call]);
+    return !spansSlots(this.#caller, [...calls, call]);
   }
 
   /** Calls that are not committed together have not run, and are tried again in two halves. */
@@ -85,11 +92,13 @@ export class Pipeline {
   }
 
   async #tryMerged(calls: readonly Call[]): Promise<Response[] | null> {
-    if (this.#isStopped) return null;
     const writes = calls.some(mayWrite);
+    if (this.#isStopped || (writes && this.#caller.engine.store.format < FORMAT_OF.mergedCalls)) return null;
     try {
       const results = await submitTransaction(this.#caller, writes ? [...calls, END_OF_MERGED] : calls);
-      if (!Array.isArray(results) || (writes && results.at(-1) !== 1)) return null;
+      // A read may have failed only because it shares its limits with the others.
+      if (!Array.isArray(results) || (writes ? results.at(-1) !== 1 : results.some(errorIn))) return null;
+      this.#hasReplies = true;
       return results.slice(0, calls.length).map((result: Json) => responseOf(result, this.#caller.replyType));
     } catch (thrown) {
       const error = this.#note(thrown);
@@ -101,7 +110,9 @@ export class Pipeline {
   async #runAlone(run: () => Promise<Json>): Promise<Response> {
     if (this.#isStopped) return { error: SKIPPED };
     try {
-      return responseOf(await run(), this.#caller.replyType);
+      const result = await run();
+      this.#hasReplies = true;
+      return responseOf(result, this.#caller.replyType);
     } catch (error) {
       return errorResponseOf(this.#note(error));
     }
@@ -109,7 +120,9 @@ export class Pipeline {
 
   #note(thrown: unknown): HttpError {
     const error = rejectionOf(thrown);
-    this.#isStopped = error.code === 'CLUSTERDOWN' || error.code === 'UNKNOWN';
+    this.#isStopped = isOutage(error);
+    if (this.#isStopped && !this.#hasReplies) throw error;
+    this.#hasReplies ||= error.statusCode === 400;
     return error;
   }
 }

@@ -19,7 +19,7 @@ import { HttpError } from '../http/errors.ts';
 import { SLICE_BYTES, takeOver } from '../http/long-responses.ts';
 import { fail } from '../json/http-failure.ts';
 import type { ReplyError } from '../json/json-reply.ts';
-import { argumentsOf, Pipeline, rejectionOf } from './pipeline.ts';
+import { argumentsOf, isOutage, Pipeline, rejectionOf } from './pipeline.ts';
 import { Base64Reply, errorResponseOf, responseOf, Utf8Reply } from './reply.ts';
 import { subscribe } from './subscription.ts';
 
@@ -55,8 +55,10 @@ export function addUpstashRoutes(
   };
   const inBody: Handler = (request, reply) => command(request, reply, argumentsOf(request.body));
   const inPath: Handler = (request, reply) => {
-    const args = argumentsInUrlOf(request);
-    if (!/^p?subscribe$/i.test(args[0] ?? '')) return command(request, reply, args);
+    const args = argumentsIn(request.originalUrl, '');
+    // Clients send the body `[]` with a subscription.
+    if (!/^p?subscribe$/i.test(args[0] ?? ''))
+      return command(request, reply, argumentsIn(request.originalUrl, request.body));
     return withCaller(request, reply, (caller) => subscribe(caller, servicesOf(), args).then(() => reply));
   };
   const pipeline: Handler = async (request, reply) => {
@@ -67,6 +69,7 @@ export function addUpstashRoutes(
       const response = await command(request, reply, argumentsOf(commands[0]));
       return reply.sent ? reply : [response];
     } catch (error) {
+      if (isOutage(rejectionOf(error))) throw error;
       return [errorResponseOf(rejectionOf(error))];
     }
   };
@@ -129,9 +132,9 @@ function commandsOf({ body }: FastifyRequest): readonly unknown[] {
 }
 
 /** `/set/a?EX=10` with the body `1` is `SET a 1 EX 10`. The parameter `db` selects the database. */
-function argumentsInUrlOf({ originalUrl, body }: FastifyRequest): string[] {
-  const [, path = '', query = ''] = /\/upstash\/([^?]*)\??(.*)/.exec(originalUrl) ?? [];
-  const parameters = query.split('&').filter((each) => each !== '' && !each.startsWith('db='));
+function argumentsIn(url: string, body: unknown): string[] {
+  const [, path = '', query = ''] = /\/upstash\/([^?]*)\??(.*)/.exec(url) ?? [];
+  const parameters = query.split('&').filter((each) => !/^(?:db=|_token=|$)/.test(each));
   return [
     ...path.split('/').map(decoded),
     ...(typeof body === 'string' && body !== '' ? [body] : []),
@@ -148,6 +151,7 @@ async function sendPipeline(
   const reply = caller.reply.type(JSON_TYPE);
   let response: ServerResponse | undefined;
   let [text, separator] = ['', '['];
+  using _body = { [Symbol.dispose]: () => reply.server.releaseBody(caller.request) };
   for await (const responses of new Pipeline(caller).run(commands)) {
     text += separator + JSON.stringify(responses).slice(1, -1);
     separator = ',';

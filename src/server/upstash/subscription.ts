@@ -44,17 +44,20 @@ export async function subscribe(
   });
   socket.push(`*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join('')}`, 'latin1');
   const input = new Input('the subscription', output, RECORD_BYTES_MAX, false);
-  const first = await readReply(input).catch(() => null);
+  const next = (): Promise<Reply | null> => readReply(input).catch(() => null);
+  const first = await next();
   if (first === null) throw new HttpError(503, 'CLUSTERDOWN', 'this node cannot serve subscribers now');
   if (first.type === 'error') throw HttpError.of(first.text);
 
   const response = beginStream(reply);
   request.socket.setTimeout(0);
   using _heartbeat = setInterval(() => response.writableNeedDrain || response.write(':\n\n'), HEARTBEAT_MS);
+  async function* events(): AsyncGenerator<string> {
+    for (let push = first; push !== null; push = await next()) yield eventOf(push);
+  }
   // The response never ends cleanly, because the client would take that silently.
-  await pipeline(async function* () {
-    for (let push: Reply = first; ; push = await readReply(input)) yield eventOf(push);
-  }, response).catch(() => {});
+  await pipeline(events, response, { end: false }).catch(() => {});
+  request.socket.destroySoon();
 }
 
 /** Returns the socket of the connection, which has the addresses of `peer`, and writes to `output`. */
@@ -64,13 +67,14 @@ function socketFor(peer: Socket, output: PassThrough): Socket {
     read() {},
     // The connection reuses its buffer.
     write: (bytes: Buffer, _encoding, done) => void output.write(Buffer.from(bytes), done),
-    final: (done) => void output.end(done),
+    // The stream is destroyed with the response, after the last message.
+    final: () => void output.end(),
     destroy(_error, done) {
       output.destroy(new Error('the subscriber was closed'));
       done();
     },
   });
-  const destroySoon = (): unknown => stream.destroy();
+  const destroySoon = (): unknown => stream.end();
   return Object.assign(stream, { remoteAddress, remotePort, localAddress, localPort, destroySoon }) as Socket;
 }
 

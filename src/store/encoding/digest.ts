@@ -6,6 +6,7 @@
 import { ByteWriter } from '../base/bytes.ts';
 import { KeyspaceView, type FrozenKey } from '../keyspace/view.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { dumpOf } from '../rdb/dump.ts';
 import { CompressedString } from '../types/compressed-string.ts';
 import { isString, textOf, typeOf, type Value } from '../types/value.ts';
@@ -186,7 +187,8 @@ const KEY_COST = 64;
  */
 function contentsOf(value: Value): Value {
   if (isString(value)) return textOf(value);
-  return value.type === 'stream' ? (dumpOf(value, 0) ?? value) : value;
+  // Every release must compute the same digest, so the format is fixed.
+  return value.type === 'stream' ? (dumpOf(value, 0, FORMAT_OF.disputedLengths - 1) ?? value) : value;
 }
 
 /** Yields a string in chunks. For a collection, yields its type and its snapshot encoding. */

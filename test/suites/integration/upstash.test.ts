@@ -1,10 +1,11 @@
 /** Upstash's REST protocol, beside the Redis port. `libraries/upstash.test.ts` runs the real clients. */
+import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { unorderedText, decode, type Value } from '../../differential/compare.ts';
 import { commandOf, Source } from '../../differential/group.ts';
 import { comparisonOf, loadGroups } from '../../differential/groups.ts';
 import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
-import { connectTo, suiteCluster } from '../../support/resources.ts';
+import { connectTo, startProcessCluster, suiteCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
 
 const PASSWORD = 'pass:word-of-some-length';
@@ -137,8 +138,30 @@ test('a pipeline shares commits, and a failing command neither repeats nor stops
 
 test('a long response to a pipeline is complete', async () => {
   const value = 'é'.repeat(200_000);
-  const responses = await send('/pipeline', [['SET', 'long', value], ...Array(20).fill(['GET', 'long'])]);
-  expect(responses).toEqual([{ result: 'OK' }, ...Array(20).fill({ result: value })]);
+  const responses = await send('/pipeline', [
+    ['SET', 'long', value],
+    ...Array.from({ length: 20 }, () => ['GET', 'long']),
+  ]);
+  expect(responses).toEqual([{ result: 'OK' }, ...Array.from({ length: 20 }, () => ({ result: value }))]);
+});
+
+test('a script may have the flag allow-key-locking', async () => {
+  const script = '#!lua flags=allow-key-locking\nreturn 7';
+  expect(await send('', ['EVAL', script, 0])).toEqual({ result: 7 });
+  expect(await send('', ['EVALSHA', hash('sha1', script), 0])).toEqual({ result: 7 });
+});
+
+test('pipelines with long responses do not use up the memory for request bodies', async () => {
+  const node = await (await startProcessCluster(1, ['--memory', '64mb', '--fsync', 'never'])).leader();
+  await post(node, '/set/long', 'x'.repeat(70_000));
+  const body = JSON.stringify([
+    ['GET', 'long'],
+    ['PING', ...Array(100_000).fill('')],
+  ]);
+  for (let count = 0; count < 12; count++) {
+    const response = await post(node, '/pipeline', body);
+    expect([response.status, ((await response.json()) as Outcome[]).length]).toEqual([200, 2]);
+  }
 });
 
 test('a transaction with an unknown command does not run', async () => {
@@ -189,10 +212,10 @@ describe('access', () => {
 });
 
 describe('a subscription', () => {
-  async function subscribe(path: string, headers = {}) {
+  async function subscribe(path: string, headers = {}, node?: NodeProcess) {
     const stop = new AbortController();
     onTestFinished(() => stop.abort());
-    const response = await post(await cluster.follower(), path, undefined, headers, stop.signal);
+    const response = await post(node ?? (await cluster.follower()), path, [], headers, stop.signal);
     const stream = { text: '', isBroken: false, stop };
     void (async () => {
       for await (const text of response.body!.pipeThrough(new TextDecoderStream())) stream.text += text;
@@ -216,6 +239,20 @@ describe('a subscription', () => {
     ]);
     stream.stop.abort();
     await until('no subscriber', async () => (await send('/publish/news/x')).result === 0);
+  });
+
+  test('gets its last messages when its node stops, and then breaks', async () => {
+    const own = await startProcessCluster(1);
+    const node = await own.leader();
+    const stream = await subscribe('/subscribe/last', {}, node);
+    await post(
+      node,
+      '/pipeline',
+      Array.from({ length: 50 }, () => ['PUBLISH', 'last', 'x'.repeat(10_000)]),
+    );
+    await own.kill(node, 'SIGTERM');
+    await until('the stream to break', () => stream.isBroken);
+    expect(stream.text.match(/^data: message,last,x{10000}$/gm)).toHaveLength(50);
   });
 
   test('breaks when its user loses the permission', async () => {

@@ -1,10 +1,13 @@
 /** Upstash's clients with their default options, at the address of `kvorum/testing`. */
+import { execFile } from 'node:child_process';
 import { createRequire } from 'node:module';
+import { promisify } from 'node:util';
 import { Lock } from '@upstash/lock';
 import { Ratelimit } from '@upstash/ratelimit';
 import { Redis } from '@upstash/redis';
 import type * as vercelKv from '@vercel/kv';
 import { beforeAll, expect, test } from 'vitest';
+import { examplesOf } from '../../support/examples.ts';
 import { sharedCluster } from '../../support/test-server.ts';
 import { until } from '../../support/wait.ts';
 
@@ -42,6 +45,15 @@ test.each([{}, { responseEncoding: 'base64' as const }, { enableAutoPipelining: 
     await expect(client.incr('hash')).rejects.toThrow('WRONGTYPE Operation against a key');
   },
 );
+
+test('the example of the manual runs', async () => {
+  const { source } = examplesOf('docs/guides/clients.md').find((each) => each.source.includes('@upstash'))!;
+  const program = source.replace('http://127.0.0.1:7380/upstash', cluster().upstashUrl);
+  await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program], {
+    cwd: import.meta.dirname,
+  });
+  expect(await redis.hgetall('user:1')).toEqual({ name: 'Alice' });
+});
 
 test('@upstash/redis shows a limit in words', async () => {
   await expect(redis.eval('while true do end', [], [])).rejects.toThrow(/request-step-limit/);
@@ -101,15 +113,15 @@ test('the clients of a follower count exactly while the leader is killed', { tim
     retry: false,
   });
   const counts: number[] = [];
-  let isCounting = true;
+  const counting = new AbortController();
   const callers = Array.from({ length: 5 }, async () => {
-    while (isCounting) counts.push(await client.incr('count'));
+    while (!counting.signal.aborted) counts.push(await client.incr('count'));
   });
   await until('the first counts', () => counts.length > 50);
   await leader.kill();
   const { length } = counts;
   await Promise.race([until('further counts', () => counts.length > length + 50), Promise.all(callers)]);
-  isCounting = false;
+  counting.abort();
   await Promise.all(callers);
   expect(counts.toSorted((one, other) => one - other)).toEqual(counts.map((_, at) => at + 1));
 });

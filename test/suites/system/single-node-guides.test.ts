@@ -113,6 +113,8 @@ test.runIf(hasTool('redis-cli'))('clients.md', async () => {
         client.destroy();`);
       expect(out).toContain('PONG');
     },
+    // The package is installed only for test/suites/libraries/upstash.test.ts, which runs this example.
+    "Upstash's clients js": () => {},
     'Celery, RQ, Sidekiq python': (source) => expectLinesIn('test/suites/libraries/queues.py', source),
     'Celery with Sentinel python': (source) => expectLinesIn('test/suites/libraries/sentinel.py', source),
     'Celery with Sentinel sh': (source) =>

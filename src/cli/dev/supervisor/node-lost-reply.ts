@@ -41,8 +41,10 @@ Router.prototype.submit = function (route, request, mode) {
   if (client.reply instanceof JsonReply && isWrite(request)) {
     const deliver = client.complete.bind(client);
     client.complete = (completed, outcome) => {
-      if ((client.reply as JsonReply).failure === null && losesReply(request, outcome))
-        client.identity.wait?.onWriteDropped();
+      const { failure, result } = client.reply as JsonReply;
+      // Merged calls that reply with null were rolled back.
+      const isApplied = failure === null && (request.kind !== 'transaction' || result !== null);
+      if (isApplied && losesReply(request, outcome)) client.identity.wait?.onWriteDropped();
       deliver(completed, outcome);
     };
   }
