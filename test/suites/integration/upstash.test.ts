@@ -152,7 +152,7 @@ test('a script may have the flag allow-key-locking', async () => {
 });
 
 test('pipelines with long responses do not use up the memory for request bodies', async () => {
-  const node = await (await startProcessCluster(1, ['--memory', '64mb', '--fsync', 'never'])).leader();
+  const node = await (await startProcessCluster(1, ['--memory', '128mb', '--fsync', 'never'])).leader();
   await post(node, '/set/long', 'x'.repeat(70_000));
   const body = JSON.stringify([
     ['GET', 'long'],

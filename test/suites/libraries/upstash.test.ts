@@ -56,7 +56,7 @@ test('the example of the manual runs', async () => {
 });
 
 test('@upstash/redis shows a limit in words', async () => {
-  await expect(redis.eval('while true do end', [], [])).rejects.toThrow(/request-step-limit/);
+  await expect(redis.eval('while true do end', [], [])).rejects.toThrow(/was stopped: it took more than/);
 });
 
 test('@upstash/redis receives messages', async () => {
