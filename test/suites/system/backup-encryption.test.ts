@@ -129,7 +129,7 @@ describe.runIf(present('age', spawnSync('age', ['--version']).status === 0))('th
     const cluster = await started(1, ['--backup-to', location, '--backup-log-every', '1s', ...encrypts]);
     const node = await archived(cluster);
     await call(node, 'SET', MARK, 'x'.repeat(500_000));
-    const [download, fetched] = [join(work, 'download'), join(work, 'fetched')];
+    const [download, fetched] = [join(work, 'shop.backup'), join(work, 'fetched')];
     // The second download replaces the first.
     for (const _ of [1, 2])
       expect(await kvorum('backup', download, '--url', urlOf(node))).toContain('encrypted');
