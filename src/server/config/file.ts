@@ -214,7 +214,7 @@ class FileReader implements ConfigFile {
       this.#problems.push(`${subject} is not known; did you mean "${similar} <value>"? If not, remove it`);
     else if (isDirective && this.isForRedis && !mayMatter(name, words)) {
       this.ignored.set(name, value);
-      this.warnings.push(`${subject} is not known, and has no effect; remove it`);
+      this.warnings.push(`${subject} is not known, and has no effect; correct or remove it`);
     } else this.#problems.push(`${subject} ${whyRejected(name)}`);
   }
 

@@ -121,7 +121,7 @@ export function mayMatter(name: string, words: readonly string[]): boolean {
     WEIGHTY_NAME.test(name) ||
     words.some((word) => ACL_RULE.test(word)) ||
     rejectedSettings.some(({ patterns }) => patterns.includes(name)) ||
-    mostSimilar(name, unsupported) !== null
+    mostSimilar(name, [...unsupported, 'slaveof']) !== null
   );
 }
 

@@ -8,6 +8,7 @@ import { type Json, type ReplyError, replyErrorOf } from '../json/json-reply.ts'
 import { fail } from '../json/http-failure.ts';
 import { limitMessage } from '../../store/limit-errors.ts';
 import { NODE_LIMIT_ERRORS } from '../limit-errors.ts';
+import { UPSTASH_PATH } from './connections.ts';
 
 // An import would evaluate all of the module's getters, which load Node's own copy of undici.
 const { STATUS_CODES } = process.getBuiltinModule('node:http');
@@ -88,6 +89,9 @@ export function addErrorHandlers(app: FastifyInstance): void {
   app.addHook('preSerialization', ({ headers, routeOptions }, reply, payload, next) => {
     const status = reply.statusCode;
     const error = status < 400 ? undefined : (payload as { error?: ReplyError }).error;
+    // Upstash's client would show an object as "[object Object]".
+    if (error !== undefined && 'upstash-sync-token' in headers && !routeOptions.url?.startsWith(UPSTASH_PATH))
+      return next(null, { error: `ERR the URL of this client must end with ${UPSTASH_PATH}` });
     if (error === undefined || !(routeOptions.config.problems ?? headers.accept?.includes(PROBLEM_TYPE)))
       return next(null, payload);
     reply.type(PROBLEM_TYPE);

@@ -59,6 +59,11 @@ test('@upstash/redis shows a limit in words', async () => {
   await expect(redis.eval('while true do end', [], [])).rejects.toThrow(/was stopped: it took more than/);
 });
 
+test('@upstash/redis names the mistake of a URL without /upstash', async () => {
+  const client = new Redis({ url: cluster().httpUrl, token: 'test' });
+  await expect(client.get('a')).rejects.toThrow('must end with /upstash');
+});
+
 test('@upstash/redis receives messages', async () => {
   const subscriber = redis.subscribe(['chat']);
   const messages: unknown[] = [];
