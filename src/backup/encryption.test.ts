@@ -6,7 +6,7 @@ import { decrypted, Encryption } from './encryption.ts';
 import { OutageError } from './errors.ts';
 import type { ByteStream } from './file.ts';
 import { isRecipient } from './identities.ts';
-import { newKey, useKeys } from './testing/keys.ts';
+import { newKey, useKeys } from '../../test/support/backup-keys.ts';
 
 const CONTENT = randomBytes(200_000);
 const CHUNK_BYTES = 65_536 + 16;

@@ -23,7 +23,7 @@ import { OutageError } from '../../backup/errors.ts';
 import { load, loadNewest } from '../../backup/load.ts';
 import { setRestorePoint } from '../../backup/restore-point.ts';
 import { sourcesByCluster } from '../../backup/shard-sources.ts';
-import { newKey, type TestKey, useKeys } from '../../backup/testing/keys.ts';
+import { newKey, type TestKey, useKeys } from '../../../test/support/backup-keys.ts';
 import { asGroupId, asIndex, asNodeId, asTerm, type Entry, EntryType } from '../../raft/types.ts';
 import { BatchEncoder, encodeSkip } from '../../store/encoding/batch.ts';
 import { StateMachine } from '../../store/state-machine.ts';

@@ -4,7 +4,7 @@ import { existsSync, globSync, readFileSync, rmSync, statSync, writeFileSync } f
 import { basename, dirname, join } from 'node:path';
 import { zstdDecompressSync } from 'node:zlib';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { newKey } from '../../../src/backup/testing/keys.ts';
+import { newKey } from '../../support/backup-keys.ts';
 import { archived, restored, started } from '../../support/backups.ts';
 import { urlOf } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';

@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { onTestFinished } from 'vitest';
-import { temporaryDirectory } from '../../../test/support/temporary.ts';
-import { useBackupKeys } from '../encryption.ts';
+import { temporaryDirectory } from './temporary.ts';
+import { useBackupKeys } from '../../src/backup/encryption.ts';
 
 export interface TestKey {
   readonly identity: string;
