@@ -5,7 +5,7 @@ import { readOne } from '../server/config/read.ts';
 import { program } from './program.ts';
 import { clientTargetOf } from './target/target.ts';
 
-const REPEATABLE = ['--url', '--tls-name', '--skip', '--empty'];
+const REPEATABLE = ['--url', '--backup-key', '--tls-name', '--skip', '--empty'];
 const SELECTORS = ['--user', '--client', '--command', '--key', '--prefix'];
 
 function treeOf(command: Command, path: readonly string[] = []): [string, Command][] {
