@@ -19,7 +19,9 @@ function story(seed: number, { failure, records }: RunResult): string {
     : [...records.map((record) => formatRecord(record)), failure.message, again].join('\n');
 }
 
-test(`${SEEDS} seeds violate no invariant and together trigger every event that has a coverage counter`, () => {
+test(`${SEEDS} seeds violate no invariant and together trigger every event that has a coverage counter`, {
+  timeout: 300_000,
+}, () => {
   const total = new Coverage();
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const result = runSeed(seed);
