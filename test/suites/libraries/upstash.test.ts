@@ -107,7 +107,8 @@ test('@vercel/kv iterates over keys', async () => {
   const kv = createClient(optionsOf(cluster()));
   const keys = Array.from({ length: 500 }, (_, at) => `key:${at}`);
   await Promise.all(keys.map((key) => kv.set(key, { key })));
-  expect((await Array.fromAsync(kv.scanIterator({ match: 'key:*' }))).sort()).toEqual(keys.toSorted());
+  const found: string[] = await Array.fromAsync(kv.scanIterator({ match: 'key:*' }));
+  expect(found.toSorted()).toEqual(keys.toSorted());
   expect(await kv.get('key:7')).toEqual({ key: 'key:7' });
 });
 
