@@ -11,7 +11,7 @@ export function flagsForMemoryLimit(bytes: number): string[] {
   const own = readFileSync('/proc/self/cgroup', 'utf8');
   const v1 = /^\d+:memory:(.*)$/m.exec(own)?.[1];
   const parent = v1 === undefined ? (/^0::(.*)$/m.exec(own)?.[1] ?? '') : join('memory', v1);
-  const directory = join('/sys/fs/cgroup', parent, `kvorum-${process.pid}-memory`);
+  const directory = join('/sys/fs/cgroup', parent, `kvorum-${process.pid}-memory-${bytes}`);
   try {
     mkdirSync(directory);
   } catch {

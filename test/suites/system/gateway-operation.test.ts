@@ -8,9 +8,15 @@ import { expect, test } from 'vitest';
 import { flagsForMemoryLimit } from '../../support/memory-cgroup.ts';
 import { GatewayProcess } from '../../support/nodes/gateway.ts';
 import { kvorum, startKvorum, tryKvorum } from '../../support/processes.ts';
-import { disconnectAfterTest, folder, stopAfterTest, suiteInstalled } from '../../support/resources.ts';
+import {
+  disconnectAfterTest,
+  emptyCluster,
+  folder,
+  stopAfterTest,
+  suiteInstalled,
+} from '../../support/resources.ts';
 import { call, encode } from '../../support/resp-client.ts';
-import { startCluster, startServer } from '../../support/test-server.ts';
+import { startCluster } from '../../support/test-server.ts';
 import { until } from '../../support/wait.ts';
 
 const MiB = 2 ** 20;
@@ -85,7 +91,11 @@ test('a client counts exactly while its leader is cut off from the other nodes',
 test('5,000 clients, a flood and one that never reads stay within the documented memory', async (context) => {
   const flags = flagsForMemoryLimit(768 * MiB);
   context.skip(flags.length === 0, 'this machine allows no cgroup');
-  await using server = await startServer({ args: ['--memory', '2gb'] });
+  const nodeArgs = flagsForMemoryLimit(2048 * MiB);
+  const nodes = emptyCluster(['--memory', '2gb']);
+  const server = Object.assign(await nodes.add('n1'), { nodeArgs });
+  await nodes.launch(server);
+  await nodes.leader();
   await using gateway = await GatewayProcess.start([server], [], {
     env: { ...process.env, NODE_OPTIONS: flags.join(' ') },
   });
