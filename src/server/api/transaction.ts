@@ -1,6 +1,8 @@
 /** `POST /v1/transaction`: conditions, and commands for either outcome, run atomically. */
 import { type Call, mayWrite } from '../../store/command.ts';
 import type { Comparison, Condition } from '../../store/commands/conditions.ts';
+import { isPart } from '../../store/commands/part-conditions.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import { resolve } from '../commands/table.ts';
 import { type Caller, checkSelect, rejectHttpRequest } from '../http/admission.ts';
@@ -29,7 +31,10 @@ const ITEMS_MAX = 10_000;
 const NO_BASE64 = 'a field "base64" holds something that is not base64';
 
 const WRITES_APPLIED = 'the writes were applied, because the upgrade is not finalized, but a read has failed';
+const NO_PART_CONDITIONS = `conditions on an element or a lease need cluster version ${FORMAT_OF.partConditions}; finalize the upgrade`;
 const CLIENT_ACCEPTS = `application/json, ${PROBLEM_TYPE}`;
+/** The fields of a condition that name the element whose value it compares. */
+const ELEMENTS = ['field', 'index', 'member', 'path'] as const;
 const MODES = ['atomic', 'preview', 'redis'] as const;
 type Mode = (typeof MODES)[number];
 
@@ -42,6 +47,11 @@ interface GivenCondition {
   readonly version?: number;
   readonly value?: unknown;
   readonly compare?: Comparison;
+  readonly field?: unknown;
+  readonly index?: number;
+  readonly member?: unknown;
+  readonly path?: unknown;
+  readonly lease?: number;
 }
 
 type Body = { readonly if?: readonly GivenCondition[]; readonly mode?: Mode } & Partial<
@@ -54,7 +64,12 @@ const OF_KEY = strictObject(
     exists: { type: 'boolean' },
     version: VERSION,
     createVersion: { ...VERSION, description: 'The version that created the key; 0 for a missing key.' },
+    lease: { type: 'integer', minimum: 0, description: 'The lease of an existing key; 0 for none.' },
     value: BYTES,
+    field: BYTES,
+    index: { type: 'integer', minimum: 0 },
+    member: BYTES,
+    path: BYTES,
     compare: {
       ...text(
         'How the version or value of the key compares with the given one; = if missing. Values are compared as bytes. If the key holds no string, every comparison of its value is false.',
@@ -83,7 +98,7 @@ export const transactionRoute: Route = {
     body: strictObject({
       if: some(
         CONDITION,
-        'Each has a key and one of exists, version, createVersion and value; or a lock and the token that it is held with.',
+        'Each has a key and one of exists, version, createVersion, lease and value; or a lock and the token that it is held with. With field, index, member or path, the value is that of a field of a hash or an element of a list, a score in a sorted set, or the only match in a JSON document.',
         {
           key: 'lock',
           exists: false,
@@ -118,6 +133,8 @@ export const transactionRoute: Route = {
   async serve(caller) {
     const body = caller.request.body as Body;
     const conditions = (body.if ?? []).map(conditionOf);
+    if (caller.engine.store.format < FORMAT_OF.partConditions && conditions.some(({ of }) => isPart(of)))
+      throw new HttpError(409, 'version', NO_PART_CONDITIONS);
     const { mode = 'atomic' } = body;
     const ifMet = (body.then ?? []).map((items) => callFrom(caller, items));
     const otherwise = (body.else ?? []).map((items) => callFrom(caller, items));
@@ -166,13 +183,23 @@ function failureOf(
 }
 
 function conditionOf(given: GivenCondition, at: number): Condition {
-  const { exists, version, createVersion, value, compare, lock, token } = given;
+  const { exists, version, createVersion, lease, value, compare, lock, token } = given;
   if (lock !== undefined)
     return { key: bytesFrom(lock, NO_BASE64), of: 'token', comparison: '=', operands: [String(token)] };
   const key = bytesFrom(given.key, NO_BASE64);
-  if ([exists, version, createVersion, value].filter((field) => field !== undefined).length !== 1)
-    throw invalidRequest(`body/if/${at} must have exactly one of exists, version, createVersion and value`);
+  if ([exists, version, createVersion, lease, value].filter((field) => field !== undefined).length !== 1)
+    throw invalidRequest(
+      `body/if/${at} must have exactly one of exists, version, createVersion, lease and value`,
+    );
   const comparison = compare ?? '=';
+  const [element, another] = ELEMENTS.filter((field) => given[field] !== undefined);
+  if (element !== undefined) {
+    if (value === undefined || another !== undefined || comparison !== '=')
+      throw invalidRequest(`body/if/${at} has ${element}, so it must have only a key and a value besides`);
+    const name = element === 'index' ? String(given.index) : given[element];
+    const operands = [name, value].map((operand) => bytesFrom(operand, NO_BASE64));
+    return { key, of: element, comparison, operands };
+  }
   if (version !== undefined) return { key, of: 'version', comparison, operands: [String(version)] };
   if (createVersion !== undefined)
     return { key, of: 'createVersion', comparison, operands: [String(createVersion)] };
@@ -181,6 +208,7 @@ function conditionOf(given: GivenCondition, at: number): Condition {
     throw invalidRequest(
       `body/if/${at} has compare, which is valid only with version, createVersion or value`,
     );
+  if (lease !== undefined) return { key, of: 'lease', comparison, operands: [String(lease)] };
   return { key, of: 'version', comparison: exists === true ? '!=' : '=', operands: ['0'] };
 }
 

@@ -1,8 +1,9 @@
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { callOf } from '../table.ts';
 import { eventsOf, Harness } from '../testing/harness.ts';
-import { rollbackCommand } from './conditions.ts';
+import { callOfCondition, readOfCondition, rollbackCommand } from './conditions.ts';
+import type { Part } from './part-conditions.ts';
 
 const FAILURE = expect.anything();
 
@@ -30,4 +31,48 @@ test('in an older log, kvorum.rollback atomic ignores a failed read, which follo
   const replies = kv.transaction([callOf(['RPUSH', 'list', 'a']), callOf(['GET', 'list']), rollback]);
   expect([replies, kv.run('LLEN', 'list')]).toEqual([[1, FAILURE, 'OK'], 1]);
   expect(kv.follower().digest()).toBe(kv.store.digest());
+});
+
+describe('a condition on a part of a key', () => {
+  /** Returns whether a write behind the condition is applied, after checking that a follower agrees. */
+  function applies(write: string, line: string, format = FORMAT_MAX): boolean {
+    const kv = new Harness(format);
+    kv.run(...write.split(' '));
+    const [of, ...operands] = line.split(' ');
+    const condition = callOfCondition({ key: 'k', of: of as Part, comparison: '=', operands });
+    kv.transaction([condition, callOf(['SET', 'applied', '1'])]);
+    expect(kv.follower().digest()).toBe(kv.store.digest());
+    return kv.run('EXISTS', 'applied') === 1;
+  }
+  const DOCUMENT = 'JSON.SET k $ {"a":[1,1.5,9007199254740993],"b":{"c":"x"}}';
+
+  test.each([
+    ['HSET k f 1 g 2', ['field f 1'], ['field f 2', 'field h 1', 'field h ', 'member f 1']],
+    ['RPUSH k a b', ['index 0 a', 'index 1 b'], ['index 0 b', 'index 2 b', 'index 2 ']],
+    ['ZADD k 1.5 m inf n', ['member m 1.50', 'member n inf'], ['member m 1', 'member o x', 'field m 1.5']],
+    [
+      DOCUMENT,
+      ['path $.b {"c":"x"}', 'path $.a[2] 9007199254740993', 'path $..c "x"'],
+      ['path $.a[2] 9007199254740992', 'path $.a[*] 1', 'path $.d null', 'path $[ 1', 'path $.b {'],
+    ],
+    ['SET k f', ['lease 0'], ['lease 7', 'field f f']],
+    ['SET other v', [], ['lease 0', 'field f v']],
+  ])('after %s holds only for the value of that part', (write, met, unmet) => {
+    expect([...met, ...unmet].filter((line) => applies(write, line))).toEqual(met);
+  });
+
+  test('does not hold in an older log', () => {
+    expect(applies('HSET k f 1', 'field f 1', FORMAT_OF.partConditions - 1)).toBe(false);
+  });
+
+  test.each([
+    ['field', 'hget'],
+    ['index', 'lindex'],
+    ['member', 'zscore'],
+    ['path', 'json.get'],
+    ['lease', 'kvorum.lease|of'],
+  ] as const)('of the kind %s needs permission for %s', (of, name) => {
+    const { args } = callOfCondition({ key: 'k', of, comparison: '=', operands: ['0', 'v'] });
+    expect(callOf(readOfCondition(args)).command.name).toBe(name);
+  });
 });

@@ -48,6 +48,29 @@ describe.each([
   ['across shards', () => follower, THERE],
 ])('%s', (_, node, tag) => {
   const [source, target] = [`${HERE}source`, `${tag}target`];
+
+  test('a transaction compares one element, whatever has happened to the others', async () => {
+    await command(node(), 'HSET', `${HERE}hash`, 'name', 'Ann', 'hits', '1');
+    await command(node(), 'JSON.SET', `${tag}json`, '$', '{"name":"Ann","hits":1}');
+    await command(node(), 'RPUSH', `${tag}list`, 'first');
+    const succeeds = async (name: string, json: string): Promise<unknown> => {
+      const conditions = [
+        { key: `${HERE}hash`, field: 'name', value: name },
+        { key: `${tag}json`, path: '$.name', value: json },
+        { key: `${tag}list`, index: 0, value: 'first' },
+      ];
+      const body = { if: conditions, ...running(`HINCRBY ${HERE}hash hits 1`) };
+      return ((await transaction(node(), body)).json as { succeeded: boolean }).succeeded;
+    };
+    expect([
+      await succeeds('Ann', '"Ann"'),
+      await succeeds('Bob', '"Ann"'),
+      await succeeds('Ann', '"Bob"'),
+    ]).toEqual([true, false, false]);
+    expect((await command(node(), 'HGET', `${HERE}hash`, 'hits')).json).toEqual({ result: '2' });
+    for (const rest of [{ exists: true }, { value: 'a', compare: '<' }, { value: 'a', index: 0 }])
+      expect((await transaction(node(), { if: [{ key: 'k', field: 'f', ...rest }] })).status).toBe(400);
+  });
   const reset = () => send(node(), ['DEL', source], ['SET', target, '100']);
 
   test('a read that is stopped rolls back the writes of its transaction', async () => {
