@@ -107,7 +107,7 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
   'POST /v1/cluster/transfer': forMembership(
     'transferLeadership',
     'Transfer leadership',
-    'The body is `{"to"?}`.',
+    'The body is `{"from"?, "to"?}`. With `from`, the request fails if another node leads.',
   ),
   'POST /v1/cluster/finalize': forMembership(
     'finalizeUpgrade',

@@ -395,6 +395,18 @@ test('a follower forwards a request to the leader with the secret, and relays th
   expect(leader.driver.transfers).toEqual(['n2']);
 });
 
+test('a transfer that names the leader deposes no other node', async () => {
+  const [leader, follower] = [await start(), await start()];
+  follower.driver.leading = false;
+  follower.driver.leader = { id: asNodeId('n2'), url: leader.url };
+  for (const node of [leader, follower])
+    expect((await node.ask('POST', '/v1/cluster/transfer', { from: 'n3' })).status).toBe(409);
+  expect(leader.driver.transfers).toEqual([]);
+  await leader.ask('POST', '/v1/cluster/transfer', { from: 'n1' });
+  await follower.ask('POST', '/v1/cluster/transfer', { from: 'n2' });
+  expect(leader.driver.transfers).toEqual([null, null]);
+});
+
 test('two nodes that each consider the other the leader do not forward a request in a loop', async () => {
   const [one, other] = [await start(), await start()];
   one.driver.leading = other.driver.leading = false;
