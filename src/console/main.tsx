@@ -6,43 +6,61 @@
  * invisible characters.
  */
 import { render, type VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
-import { ApiError, hasCredentials, login, signIn, signOut, view } from './base/api.ts';
+import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
+import { hasCredentials, login, signIn, signOut, view } from './base/api.ts';
+import { hasCode } from './base/errors.ts';
 import { useLoad } from './base/use-load.ts';
-import { formValuesOf, Dialogs } from './parts/dialog.tsx';
+import { Dialogs, valuesOf } from './parts/dialog.tsx';
 import { Pending, Problem } from './parts/widgets.tsx';
 import { Brand, Shell } from './shell.tsx';
 
-const RETRY_MS = 2000;
-
-const needsLogin = (error: unknown): boolean => error instanceof ApiError && error.code === 'NOAUTH';
+const needsLogin = (error: unknown): boolean => hasCode(error, 'NOAUTH');
 
 function App(): VNode {
-  const session = useLoad(() => view('session'), []);
+  /** Each sign-in and sign-out starts afresh, so that no data outlasts it while the node is slow. */
+  const [logins, setLogins] = useState(0);
+  const [user, setUser] = useState<string | null>(null);
+  const [isExpired, setExpired] = useState(false);
+  useEffect(() => login.addEventListener('change', () => setLogins((before) => before + 1)), []);
+  return (
+    <Dialogs user={user}>
+      <Visit key={logins} isExpired={isExpired} setExpired={setExpired} setUser={setUser} />
+    </Dialogs>
+  );
+}
+
+function Visit({
+  isExpired,
+  setExpired,
+  setUser,
+}: {
+  /** Whether the node has stopped accepting the credentials of this tab. */
+  isExpired: boolean;
+  setExpired: (isExpired: boolean) => void;
+  /** Called with the user whose pages are shown. */
+  setUser: (user: string | null) => void;
+}): VNode {
+  // Permissions and shards change while a tab is open.
+  const session = useLoad(() => view('session'), [], 'live');
   const { data, error, reload } = session;
   const [switching, setSwitching] = useState(false);
-  /** Whether the node has stopped accepting the credentials of this tab. */
-  const [isExpired, setExpired] = useState(false);
-  useEffect(() => login.addEventListener('change', reload), []);
-  useEffect(() => setSwitching(false), [data]);
   useEffect(() => {
-    if (error !== undefined && !needsLogin(error)) setTimeout(reload, RETRY_MS);
-    else if (error !== undefined && hasCredentials()) {
-      setExpired(true);
-      signOut();
-    }
+    login.addEventListener('rejected', reload);
+    return () => login.removeEventListener('rejected', reload);
+  }, []);
+  useEffect(() => {
+    if (!needsLogin(error) || !hasCredentials()) return;
+    setExpired(true);
+    signOut();
   }, [error]);
-  const isOpen = data !== undefined && error === undefined;
+  const admitted = switching || isExpired ? undefined : data;
+  useLayoutEffect(() => setUser(admitted?.user ?? null), [admitted?.user]);
+  if (admitted !== undefined)
+    return <Shell key={admitted.user} session={admitted} switchUser={() => setSwitching(true)} />;
   const leave = (): void => {
     setSwitching(false);
     setExpired(false);
   };
-  if (isOpen && !switching && !isExpired)
-    return (
-      <Dialogs key={data.user}>
-        <Shell session={data} switchUser={() => setSwitching(true)} />
-      </Dialogs>
-    );
   return (
     <main class="card stack entrance">
       <h1>
@@ -53,8 +71,8 @@ function App(): VNode {
           You were signed out, because your password was changed, or your user was disabled or deleted.
         </p>
       )}
-      {isOpen || needsLogin(error) ? <SignIn signedIn={() => setExpired(false)} /> : <Pending of={session} />}
-      {isOpen && <button onClick={leave}>Cancel</button>}
+      {data || needsLogin(error) ? <SignIn signedIn={() => setExpired(false)} /> : <Pending of={session} />}
+      {data && <button onClick={leave}>Cancel</button>}
     </main>
   );
 }
@@ -62,7 +80,8 @@ function App(): VNode {
 function SignIn({ signedIn }: { signedIn: () => void }): VNode {
   const [error, setError] = useState<Error>();
   const submit = (event: Event): void => {
-    const values = formValuesOf(event);
+    event.preventDefault();
+    const values = valuesOf(event.currentTarget as HTMLFormElement);
     signIn(values('user'), values('password')).then(signedIn, (failure: Error) =>
       setError(needsLogin(failure) ? new Error('Wrong user or password, or the user is disabled.') : failure),
     );

@@ -7,10 +7,12 @@ import {
   CLIENT_ORDERS,
   type ClientOrder,
   type ClientView,
+  type Session,
 } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { compact, count, counted, duration, size } from '../base/format.ts';
+import { may } from '../base/permissions.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Empty, Gaps, Pending, Search, Select, Table } from '../parts/widgets.tsx';
@@ -35,7 +37,7 @@ const STATES: Readonly<Record<string, string>> = {
   c: 'closing',
 };
 
-export function ClientsPage(): VNode {
+export function ClientsPage({ session }: { session: Session }): VNode {
   const [order, setOrder] = useState<ClientOrder>('Newest');
   const [text, setText] = useState('');
   const loaded = useLoad(
@@ -98,7 +100,12 @@ export function ClientsPage(): VNode {
               ]}
             >
               {clients.map((client) => (
-                <Client key={`${client.node} ${client.id}`} client={client} changed={loaded.reload} />
+                <Client
+                  key={`${client.node} ${client.id}`}
+                  client={client}
+                  mayDisconnect={may(session, 'client|kill')}
+                  changed={loaded.reload}
+                />
               ))}
             </Table>
           )}
@@ -108,7 +115,15 @@ export function ClientsPage(): VNode {
   );
 }
 
-function Client({ client, changed }: { client: ClientView & { node: string }; changed: () => void }): VNode {
+function Client({
+  client,
+  mayDisconnect,
+  changed,
+}: {
+  client: ClientView & { node: string };
+  mayDisconnect: boolean;
+  changed: () => void;
+}): VNode {
   const confirm = useContext(Confirm);
   const { id, address, name, library, node, user, database, ageMs, idleMs, bytes, command, flags } = client;
   const disconnect = (): void =>
@@ -157,9 +172,11 @@ function Client({ client, changed }: { client: ClientView & { node: string }; ch
         )}
       </td>
       <td>
-        <button class="link danger" aria-label={`Disconnect ${id}`} onClick={disconnect}>
-          Disconnect
-        </button>
+        {mayDisconnect && (
+          <button class="link danger" aria-label={`Disconnect ${id}`} onClick={disconnect}>
+            Disconnect
+          </button>
+        )}
       </td>
     </tr>
   );

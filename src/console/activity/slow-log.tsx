@@ -4,24 +4,25 @@
  */
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
+import { type Session, SLOW_ORDERS, SLOW_ROWS_MAX } from '../../server/console/views.ts';
 import { nodeNameOf } from '../../server/reports/node-name.ts';
 import { command, view } from '../base/api.ts';
 import { shown, shownArguments } from '../base/bytes.ts';
 import { duration, localTime } from '../base/format.ts';
+import { may } from '../base/permissions.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
-import { Bar, Choice, Empty, Gaps, Pending, Table } from '../parts/widgets.tsx';
+import { Bar, Choice, Cut, Empty, Gaps, Pending, Table } from '../parts/widgets.tsx';
 
 const ARGUMENTS_CHARS_MAX = 400;
 
-export function SlowLog(): VNode {
+export function SlowLog({ session }: { session: Session }): VNode {
   const loaded = useLoad(() => view('slowlog'), [], 'live');
   const confirm = useContext(Confirm);
-  const [order, setOrder] = useState('Slowest');
+  const [order, setOrder] = useState<keyof typeof SLOW_ORDERS>('Slowest');
   if (loaded.data === undefined) return <Pending of={loaded} />;
   const { items, slowerThanMicroseconds } = loaded.data;
   const thresholdMs = slowerThanMicroseconds / 1000;
-  const by = order === 'Slowest' ? 'microseconds' : 'at';
   const longest = Math.max(1, ...items.map(({ microseconds }) => microseconds));
   const change = (): void =>
     confirm({
@@ -34,7 +35,7 @@ export function SlowLog(): VNode {
             type="number"
             min="0"
             step="any"
-            defaultValue={`${Math.max(0, thresholdMs)}`}
+            defaultValue={thresholdMs < 0 ? '' : `${thresholdMs}`}
             required
           />
         </label>
@@ -60,14 +61,15 @@ export function SlowLog(): VNode {
             ? 'The slow log is off.'
             : `Commands that ran for ${duration(thresholdMs)} or longer, on any node.`}
         </p>
-        <button onClick={change}>Change threshold</button>
+        {may(session, 'config|set') && <button onClick={change}>Change threshold</button>}
       </div>
       <Pending of={loaded} />
       <Gaps of={loaded} />
       <div class="card">
         <Table name="Slow commands" class="records" columns={['Duration', 'Time', 'Node', 'Command']}>
           {items
-            .toSorted((one, other) => other[by] - one[by])
+            .toSorted(SLOW_ORDERS[order])
+            .slice(0, SLOW_ROWS_MAX)
             .map(({ microseconds, at, node, address, name, args: [first = '', ...rest] }) => (
               <tr>
                 <td>
@@ -87,6 +89,7 @@ export function SlowLog(): VNode {
               </tr>
             ))}
         </Table>
+        <Cut first={SLOW_ROWS_MAX} total={items.length} />
         {items.length === 0 && <Empty of={loaded}>No command was that slow.</Empty>}
       </div>
     </>

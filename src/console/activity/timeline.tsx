@@ -1,7 +1,7 @@
 /** The events of all nodes with their causes, newest first. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { TimelineEvent } from '../../server/console/views.ts';
+import { EVENTS_PER_KIND_MAX, type TimelineEvent } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { visible } from '../base/bytes.ts';
 import { localTime } from '../base/format.ts';
@@ -23,9 +23,10 @@ const KINDS: Readonly<Record<TimelineEvent['kind'], string>> = {
 export function Timeline(): VNode {
   const loaded = useLoad(() => view('timeline'), [], 'live');
   const [wanted, setWanted] = useState('All');
-  const rows = rowsOf(
-    loaded.data?.items.filter(({ kind }) => wanted === 'All' || KINDS[kind] === wanted) ?? [],
-  );
+  const events = loaded.data?.items.filter(({ kind }) => wanted === 'All' || KINDS[kind] === wanted) ?? [];
+  const rows = rowsOf(events);
+  const lists = Map.groupBy(events, ({ node, kind }) => `${node} ${kind}`);
+  const isCut = [...lists.values()].some(({ length }) => length >= EVENTS_PER_KIND_MAX);
   return (
     <>
       <Choice
@@ -55,6 +56,9 @@ export function Timeline(): VNode {
               </tr>
             ))}
           </Table>
+          {isCut && (
+            <p class="muted">A node keeps only its latest {EVENTS_PER_KIND_MAX} events of each kind.</p>
+          )}
           {rows.length === 0 && <Empty of={loaded}>No such event since the nodes started.</Empty>}
         </div>
       )}

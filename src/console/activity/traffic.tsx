@@ -7,7 +7,7 @@ import { rate, size } from '../base/format.ts';
 import { linkTo } from '../base/route.ts';
 import { useLoad } from '../base/use-load.ts';
 import { KeyName } from '../keys/key-name.tsx';
-import { Empty, Gaps, Pending, ShareCell, Table } from '../parts/widgets.tsx';
+import { Cut, Empty, Gaps, Pending, ShareCell, Table } from '../parts/widgets.tsx';
 
 const ROWS_MAX = 20;
 
@@ -75,6 +75,7 @@ function Replies({ rows }: { rows: NonNullable<Traffic['replies']> }): VNode {
           </tr>
         ))}
       </Table>
+      <Cut first={ROWS_MAX} total={rows.length} />
     </section>
   );
 }
@@ -123,6 +124,7 @@ function Rates<Item>(props: {
           ))}
         </Table>
       )}
+      <Cut first={ROWS_MAX} total={props.rows.length} />
     </section>
   );
 }

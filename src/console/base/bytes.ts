@@ -1,9 +1,9 @@
 /**
  * Keys and values are byte strings here, as in the store: one character for each byte.
  *
- * They are shown and typed in one notation: `\xHH` is a byte, and all other text stands for its UTF-8. So
- * paths, JSON and regular expressions keep their backslashes. Only a backslash that would start an escape is
- * written as one, `\x5c`.
+ * They are shown in one notation: `\xHH` is a byte, and all other text stands for its UTF-8. So paths, JSON
+ * and regular expressions keep their backslashes. Only a backslash that would start an escape is written as
+ * one, `\x5c`. What the user types is read in that notation only on request.
  */
 
 /** Bytes as the HTTP API represents them in JSON: as text, or in base64. */
@@ -83,7 +83,7 @@ function printable(bytes: string, lines: boolean, cut: boolean): string {
 
 /** Returns the first `max` bytes in the notation. `lines`: keeps newlines and tabs. */
 export function shown(bytes: string, max = 200, lines = false): string {
-  const head = literal(bytes.slice(0, max));
+  const head = bytes.slice(0, max).replaceAll(ESCAPE, '\\x5cx$1');
   return printable(head, lines, bytes.length > max).replaceAll(OUTER_SPACE, escaped);
 }
 
@@ -91,9 +91,9 @@ export function hasEscapes(text: string): boolean {
   return text.search(ESCAPE) !== -1;
 }
 
-/** Returns the text in the notation, if its backslashes stand for themselves. */
-export function literal(text: string): string {
-  return text.replaceAll(ESCAPE, '\\x5cx$1');
+/** Splits text in the notation into the user's own text and runs of escapes, which alternate. */
+export function partsOf(text: string): string[] {
+  return text.split(/((?:\\x(?!5c)[\da-f]{2})+)/).map((part) => part.replaceAll('\\x5c', '\\'));
 }
 
 /** The inverse of {@link shown}. */

@@ -4,7 +4,8 @@
  */
 import { createContext, type Context } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
-import { ApiError, readOnly } from './api.ts';
+import { readOnly } from './api.ts';
+import { hasCode } from './errors.ts';
 
 const REFRESH_MS = 2000;
 const MISSED_POLLS = 2;
@@ -28,14 +29,27 @@ export interface Loaded<Data> {
   /** The last data that was loaded. It outlasts an error, unless the node refuses to show it any longer. */
   readonly data?: Data;
   readonly error?: Error;
+  /** Whether the data was loaded for the present inputs. */
+  readonly isCurrent: boolean;
   readonly reload: () => void;
 }
 
-type State<Data> = Omit<Loaded<Data>, 'reload'> & { readonly loadedAt?: number };
+interface State<Data> extends Pick<Loaded<Data>, 'data' | 'error'> {
+  readonly loadedAt?: number;
+  readonly inputs?: readonly unknown[];
+}
 
-/** Whether the user lacks a permission, or the node has left its cluster. */
+/** The live data that is on the screen. */
+const liveStates = new Set<State<unknown>>();
+
+/** Returns when the oldest live data on the screen was loaded; `Infinity` if there is none. */
+export function oldestLoadTime(): number {
+  return Math.min(...Array.from(liveStates, ({ loadedAt = Infinity }) => loadedAt));
+}
+
+/** Whether the user lacks a login or a permission, or the node has left its cluster. */
 export function isRefusal(error: unknown): boolean {
-  return error instanceof ApiError && (error.code === 'NOPERM' || error.code === 'removed');
+  return hasCode(error, 'NOAUTH', 'NOPERM', 'removed');
 }
 
 /**
@@ -58,10 +72,10 @@ export function useLoad<Data>(
     const update = (change: (before: State<Data>) => State<Data>): void => {
       if (!signal.aborted) setState(change);
     };
-    const fail = (error: Error, { data, loadedAt }: State<Data>): State<Data> =>
-      data === undefined || loadedAt === undefined || isRefusal(error)
+    const fail = (error: Error, before: State<Data>): State<Data> =>
+      before.loadedAt === undefined || isRefusal(error)
         ? { error }
-        : { data, loadedAt, error: mode === 'live' ? new OutOfDate(error, loadedAt) : error };
+        : { ...before, error: mode === 'live' ? new OutOfDate(error, before.loadedAt) : error };
     const late = (): void =>
       update((before) =>
         before.error ? before : fail(new Error(`No response from ${location.host} yet.`), before),
@@ -79,7 +93,7 @@ export function useLoad<Data>(
       const timer = everyMs === null ? undefined : setTimeout(late, MISSED_POLLS * everyMs + GRACE_MS);
       try {
         const data = await readOnly(load(signal));
-        update(() => ({ data, loadedAt: Date.now() }));
+        update(() => ({ data, loadedAt: Date.now(), inputs }));
         again(intervalAfter(data));
       } catch (error) {
         update((before) => fail(error as Error, before));
@@ -101,5 +115,10 @@ export function useLoad<Data>(
     else void run(pauseMs === undefined ? REFRESH_MS : null);
     return () => controller.abort();
   }, [...inputs, round, repeats]);
-  return { ...state, reload: () => setRound((before) => before + 1) };
+  useEffect(() => {
+    if (mode === 'live') liveStates.add(state);
+    return () => void liveStates.delete(state);
+  }, [state]);
+  const isCurrent = state.inputs?.every((input, at) => input === inputs[at]) ?? false;
+  return { ...state, isCurrent, reload: () => setRound((before) => before + 1) };
 }

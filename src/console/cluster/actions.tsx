@@ -1,16 +1,17 @@
 /** Operator actions on the cluster. Each prompts for the cluster secret, which is never stored. */
 import { useContext } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
-import { ApiError, ask, download, type RequestOptions } from '../base/api.ts';
+import { ask, download, type RequestOptions } from '../base/api.ts';
 import { bytesOf } from '../base/bytes.ts';
+import { hasCode } from '../base/errors.ts';
 import { type FormValues, Confirm, type DialogOptions } from '../parts/dialog.tsx';
 
 const MEMBERS = 'v1/cluster/members';
 const NEWCOMER = 'v1/console/newcomer';
 
 export interface Actions {
-  /** Transfers leadership. If `to` is `null`, the leader chooses its successor. */
-  readonly transferLeadership: (from: string, to: string | null) => void;
+  /** `from` is `null` if no leader is known. If `to` is `null`, the leader chooses its successor. */
+  readonly transferLeadership: (from: string | null, to: string | null) => void;
   readonly add: () => void;
   readonly promote: (id: string) => void;
   readonly remove: (id: string) => void;
@@ -18,11 +19,13 @@ export interface Actions {
 }
 
 type Action = Omit<DialogOptions, 'act'> & {
-  readonly act: (secret: RequestOptions, values: FormValues) => Promise<string>;
+  readonly act: (secret: RequestOptions, values: FormValues, closed: AbortSignal) => Promise<string>;
 };
 
-export function useActions({ hasSecret, shard }: Session, changed: () => void): Actions {
+/** Returns `null` if the user can't manage the cluster. */
+export function useActions({ hasSecret, mayOperate, shard }: Session, changed: () => void): Actions | null {
   const confirm = useContext(Confirm);
+  if (!mayOperate) return null;
   const offer = ({ body, act, ...dialog }: Action): void =>
     confirm({
       ...dialog,
@@ -37,12 +40,13 @@ export function useActions({ hasSecret, shard }: Session, changed: () => void): 
           )}
         </>
       ),
-      async act(values) {
+      async act(values, _once, closed) {
         try {
           // A browser sends only bytes in a header.
-          return await act(hasSecret ? { authorization: `Bearer ${bytesOf(values('secret'))}` } : {}, values);
+          const secret = hasSecret ? { authorization: `Bearer ${bytesOf(values('secret'))}` } : {};
+          return await act(secret, values, closed);
         } catch (error) {
-          const wrong = hasSecret && error instanceof ApiError && error.code === 'secret';
+          const wrong = hasSecret && hasCode(error, 'secret');
           throw wrong ? new Error('This is not the --cluster-secret of the node.') : error;
         } finally {
           changed();
@@ -58,12 +62,12 @@ export function useActions({ hasSecret, shard }: Session, changed: () => void): 
   };
 }
 
-const transferLeadership = (from: string, to: string | null): Action => ({
-  title: `Transfer leadership from ${from} to ${to ?? 'another node'}?`,
+const transferLeadership = (from: string | null, to: string | null): Action => ({
+  title: `Transfer leadership from ${from ?? 'the leader'} to ${to ?? 'another node'}?`,
   body: <p>Writes pause briefly, and clients are redirected to the new leader.</p>,
   verb: 'Transfer',
   async act(secret) {
-    await ask('v1/cluster/transfer', { ...secret, body: to === null ? {} : { to } });
+    await ask('v1/cluster/transfer', { ...secret, body: { from: from ?? undefined, to: to ?? undefined } });
     return `${to ?? 'Another node'} is now the leader.`;
   },
 });
@@ -113,7 +117,7 @@ const remove = (id: string): Action => ({
       <p>This can't be undone: the id {id} can't be reused. Fewer voters may survive fewer failures.</p>
       <label>
         Type the id to confirm
-        <input name="node" autocomplete="off" required />
+        <input name="node" data-confirms autocomplete="off" required />
       </label>
     </>
   ),
@@ -136,8 +140,9 @@ const backUp = (shard: string | null): Action => ({
     </p>
   ),
   verb: 'Download',
-  async act(secret) {
+  stoppable: true,
+  async act(secret, _values, signal) {
     const query = shard === null ? '' : `?shard=${encodeURIComponent(shard)}`;
-    return `Downloaded ${await download(`v1/snapshot${query}`, secret)}.`;
+    return `Downloaded ${await download(`v1/snapshot${query}`, { ...secret, signal })}.`;
   },
 });

@@ -29,7 +29,7 @@ export function Member({
   member: MemberView;
   at: number;
   cluster: Overview;
-  actions: Actions;
+  actions: Actions | null;
 }): VNode {
   const { id, url, voter, report, problem } = member;
   const name = named(id, cluster.members);
@@ -54,13 +54,11 @@ export function Member({
         {report !== null && <Figures report={report} />}
       </dl>
       {problem !== null && <p class="muted">{problem}</p>}
-      {cluster.members.length > 1 && (
+      {actions && cluster.members.length > 1 && (
         <div class="row actions">
           {leads && <button onClick={() => actions.transferLeadership(id, null)}>Step down</button>}
           {!leads && voter && report !== null && (
-            <button onClick={() => actions.transferLeadership(cluster.leader ?? 'the leader', id)}>
-              Make leader
-            </button>
+            <button onClick={() => actions.transferLeadership(cluster.leader, id)}>Make leader</button>
           )}
           {!voter && <button onClick={() => actions.promote(id)}>Promote</button>}
           <button class="danger" onClick={() => actions.remove(id)}>

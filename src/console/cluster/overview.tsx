@@ -76,8 +76,8 @@ export function OverviewPage({ session }: { session: Session }): VNode {
       ))}
       <div class="row">
         <h2 class="grow">Nodes</h2>
-        <button onClick={actions.add}>Add a node</button>
-        <button onClick={actions.backUp}>Back up</button>
+        {actions && <button onClick={actions.add}>Add a node</button>}
+        {actions && <button onClick={actions.backUp}>Back up</button>}
       </div>
       <div class="grid">
         {members.map((member, at) => (

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import type { ClusterSummary, TransactionSummary } from '../../server/shards/admin/status-types.ts';
 import { count, duration, slotRanges } from '../base/format.ts';
-import { Fact, Table } from '../parts/widgets.tsx';
+import { Cut, Fact, Table } from '../parts/widgets.tsx';
 
 const ID_CHARACTERS = 8;
 
@@ -43,6 +43,7 @@ export function Transactions({ summary }: { summary: ClusterSummary }): VNode {
           ))}
         </Table>
       )}
+      {transactions.length > 0 && <Cut first={transactions.length} total={open} />}
     </section>
   );
 }

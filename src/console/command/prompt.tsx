@@ -2,6 +2,7 @@
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Hints } from '../../server/commands/hints.ts';
+import { exchanges } from './exchanges.ts';
 
 /** Longer lines get no hints. */
 const HINTED_CHARS_MAX = 1000;
@@ -14,18 +15,25 @@ export function Prompt({
 }: {
   hints: Hints;
   history: readonly string[];
-  entered: (line: string) => void;
+  /** `accepted` empties the prompt. */
+  entered: (lines: readonly string[], accepted: () => void) => void;
 }): VNode {
-  const [line, setLine] = useState('');
-  /** How many entries back in the history the user has moved. */
-  const [back, setBack] = useState(0);
-  const input = useRef<HTMLInputElement>(null);
-  const [problem, setProblem] = useState('');
+  /** How many entries back in the history the user has moved, and that entry with the user's edits. */
+  const [recalled, setRecalled] = useState<{ back: number; line: string } | null>(null);
+  const [, redraw] = useState({});
+  const { back, line } = recalled ?? { back: 0, line: exchanges.draft };
+  const setLine = (text: string): void => {
+    if (recalled !== null) return setRecalled({ back, line: text });
+    exchanges.draft = text;
+    redraw({});
+  };
+  const input = useRef<HTMLTextAreaElement>(null);
   useLayoutEffect(() => {
     // Each arrow key in the list of databases creates a new prompt.
     if (!(document.activeElement instanceof HTMLSelectElement)) input.current?.focus();
   }, []);
-  const hinted = line.length > HINTED_CHARS_MAX ? '' : line;
+  const hasLines = line.includes('\n');
+  const hinted = hasLines || line.length > HINTED_CHARS_MAX ? '' : line;
   const [found, word] = hints.complete(hinted);
   const candidates = word === '' ? [] : found;
   const [first = '', second = ''] = hinted.trim().split(/\s+/);
@@ -39,40 +47,35 @@ export function Prompt({
     // With nothing to complete, Tab moves the focus as usual.
     if (key === 'Tab' && !shiftKey && completion.length > word.length)
       setLine(line.slice(0, -word.length) + completion);
-    else if (key === 'ArrowUp' || key === 'ArrowDown') {
+    else if (key === 'Enter' && !shiftKey) input.current?.form?.requestSubmit();
+    else if ((key === 'ArrowUp' || key === 'ArrowDown') && !hasLines) {
       const steps = Math.max(0, Math.min(history.length, back + (key === 'ArrowUp' ? 1 : -1)));
-      if (steps !== back) setLine(history[history.length - steps] ?? '');
-      setBack(steps);
+      if (steps !== back) setRecalled(steps === 0 ? null : { back: steps, line: history.at(-steps) ?? '' });
     } else return;
     event.preventDefault();
   };
-  const pasted = (event: ClipboardEvent): void => {
-    if (!/[\r\n]/.test(event.clipboardData?.getData('text/plain').trim() ?? '')) return;
-    // The field would join the lines into one command.
-    event.preventDefault();
-    setProblem('Nothing was pasted: the text has several lines. Paste one command at a time.');
-  };
   const submit = (event: Event): void => {
     event.preventDefault();
-    if (line.trim() !== '') entered(line);
-    setLine('');
-    setBack(0);
-    setProblem('');
+    entered(
+      line.split('\n').filter((each) => each.trim() !== ''),
+      () => {
+        exchanges.draft = '';
+        setRecalled(null);
+        redraw({});
+      },
+    );
   };
   return (
     <form onSubmit={submit}>
-      {problem !== '' && (
-        <p class="notice warning" role="alert">
-          {problem}
-        </p>
-      )}
       <div class="row">
         <div class="prompt grow data">
           <span aria-hidden="true">
             <span>{hinted}</span>
             {hint}
           </span>
-          <input
+          <textarea
+            rows={1}
+            wrap="off"
             ref={input}
             aria-label="Command"
             aria-describedby="hint"
@@ -80,19 +83,19 @@ export function Prompt({
             autocapitalize="off"
             spellcheck={false}
             value={line}
-            onInput={({ currentTarget }) => {
-              setLine(currentTarget.value);
-              setProblem('');
-            }}
-            onPaste={pasted}
+            onInput={({ currentTarget }) => setLine(currentTarget.value)}
             onKeyDown={pressed}
           />
         </div>
         <button class="primary">Run</button>
       </div>
       <p id="hint" class="muted">
-        <span class="data">{candidates.slice(0, CANDIDATES_MAX).join(' ')}</span>
+        <span class="data">
+          {candidates.slice(0, CANDIDATES_MAX).join(' ')}
+          {candidates.length > CANDIDATES_MAX && ' …'}
+        </span>
         {line === '' ? 'Tab completes, ↑ and ↓ go through the history.' : described?.summary}
+        {hasLines && 'Enter runs each line as a command, until one fails.'}
         <span class="unseen" aria-live="polite">
           {hint.trim()}
         </span>

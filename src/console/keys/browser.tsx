@@ -9,6 +9,7 @@ import { useContext, useState } from 'preact/hooks';
 import type { Session } from '../../server/console/views.ts';
 import { ALL_SEPARATORS } from '../../server/reports/key-tree.ts';
 import { selected } from '../base/api.ts';
+import { may, mayChange } from '../base/permissions.ts';
 import { changeParams, linkTo, type Params } from '../base/route.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Search, Select } from '../parts/widgets.tsx';
@@ -17,9 +18,9 @@ import { BytesField, bytesIn, nameIn } from './fields.tsx';
 import { LeaseLink } from './lock-view.tsx';
 import { filterOf } from './scan.ts';
 import { Split, useOpenKey } from './split.tsx';
-import { runIfUnchanged } from './store.ts';
+import { createKey } from './store.ts';
 import { KeyTree } from './tree.tsx';
-import { COLLECTIONS, STRING, TYPE_NAMES, typeName } from './types.ts';
+import { NEW_TYPES, TYPE_NAMES, typeName, type ValueType } from './types.ts';
 
 const MATCH_CHARS_MAX = 1000;
 const LAYOUTS = { [ALL_SEPARATORS]: 'Tree by : and /', ':': 'Tree by :', '/': 'Tree by /', '': 'Flat list' };
@@ -36,20 +37,23 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
   const [round, setRound] = useState({});
   const changed = (): void => setRound({});
   const change = (changes: Params, mode?: 'replace'): void => changeParams('keys', changes, mode);
+  const newTypes = Object.entries(NEW_TYPES).flatMap(([name, { adds }]) =>
+    mayChange(session, adds) ? name : [],
+  );
   const create = (): void =>
     confirm({
       title: 'New key',
       subject: `In database ${database}`,
-      body: <NewKey />,
+      body: <NewKey types={newTypes} />,
       verb: 'Create',
-      async act(values) {
+      async act(values, once) {
         const key = nameIn(values);
-        const { add, fields } = COLLECTIONS[values('type')] ?? STRING;
+        const { add, fields } = NEW_TYPES[values('type')] as ValueType;
         const call = add(
           key,
           fields.map((name) => bytesIn(values, name)),
         );
-        await runIfUnchanged({ database, key, version: 0 }, [call]);
+        await createKey(once, { database, key }, call);
         setOpen(key);
         changed();
         return 'The key is created.';
@@ -65,9 +69,11 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
           value={match}
           search={(text) => change({ match: text || undefined }, 'replace')}
         />
-        <button class="primary" onClick={create}>
-          New key
-        </button>
+        {newTypes.length > 0 && (
+          <button class="primary" onClick={create}>
+            New key
+          </button>
+        )}
       </div>
       <div class="row filters">
         <Select
@@ -110,26 +116,30 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
         open={open}
         setOpen={setOpen}
         linkTo={(key) => linkTo('keys', { ...params, key })}
-        remove={(prefix) => confirm(bulkDeletion({ ...scope, prefix }, changed))}
+        remove={
+          may(session, 'del', 'exists')
+            ? (prefix) => confirm(bulkDeletion({ ...scope, prefix }, changed))
+            : null
+        }
       />
     </Split>
   );
 }
 
-function NewKey(): VNode {
-  const [type, setType] = useState('string');
+function NewKey({ types }: { types: readonly string[] }): VNode {
+  const [type, setType] = useState(types[0] ?? '');
   return (
     <>
       <BytesField name="Name" />
       <label>
         Type
         <select name="type" onChange={({ currentTarget }) => setType(currentTarget.value)}>
-          {['string', ...Object.keys(COLLECTIONS)].map((name) => (
+          {types.map((name) => (
             <option value={name}>{typeName(name)}</option>
           ))}
         </select>
       </label>
-      {(COLLECTIONS[type] ?? STRING).fields.map((name) => (
+      {NEW_TYPES[type]?.fields.map((name) => (
         <BytesField key={name} name={name} />
       ))}
     </>

@@ -36,6 +36,8 @@ class Deletion {
   stage: 'scanning' | 'ready' | 'deleting' = 'scanning';
   sent = 0;
   deleted = 0;
+  /** Whether the next batch was sent before, without a complete result. */
+  #isResumed = false;
   onChange = (): void => {};
 
   constructor(scope: Scope) {
@@ -66,11 +68,16 @@ class Deletion {
     while (this.sent < this.keys.length) {
       if (this.stopped.signal.aborted) return `Stopped after deleting ${counted(this.deleted, 'key')}.`;
       const keys = this.#nextBatch();
-      const { deleted, problem } = await view('delete', { keys }, this.scope.database);
-      this.deleted += deleted;
-      if (problem === null) this.sent += keys.length;
-      this.onChange();
+      const isResumed = this.#isResumed;
+      this.#isResumed = true;
+      const { deleted, gone, problem } = await view('delete', { keys }, this.scope.database);
       if (problem !== null) throw new Error(problem);
+      this.#isResumed = false;
+      // An idempotency key for each deletion would evict those of other clients, so the earlier attempt gets
+      // the credit for the keys that are gone.
+      this.deleted += deleted + (isResumed ? gone : 0);
+      this.sent += keys.length;
+      this.onChange();
     }
     const skipped = this.keys.length - this.deleted;
     const rest =
@@ -166,7 +173,7 @@ function Preview({ deletion }: { deletion: Deletion }): VNode {
           {keys.length > UNCONFIRMED_KEYS_MAX && (
             <label>
               Type the number of keys to confirm
-              <input name="count" inputMode="numeric" autocomplete="off" />
+              <input name="count" data-confirms inputMode="numeric" autocomplete="off" />
             </label>
           )}
         </>

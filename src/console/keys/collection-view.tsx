@@ -1,18 +1,19 @@
 /** The elements of a hash, list, set, sorted set or stream, page by page. */
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { escaped, shown } from '../base/bytes.ts';
+import { command } from '../base/api.ts';
+import { shown } from '../base/bytes.ts';
 import { size } from '../base/format.ts';
+import { may, mayChange } from '../base/permissions.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Choice, Pending, Search, Table, usePages } from '../parts/widgets.tsx';
-import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
-import { type CollectionType, type KeyFacts, type Offer, type Row, typeName } from './types.ts';
+import { Choice, Countdown, Escaped, Pending, Search, Table, usePages } from '../parts/widgets.tsx';
+import { addition, CELL_BYTES, cellText, editing, LABEL_BYTES, removal } from './element-changes.tsx';
+import { PART_BYTES } from './fields.tsx';
+import type { CollectionType, KeyFacts, Offer, Row } from './types.ts';
 
 /** Maximum number of elements per page. A page has fewer if they are large on average. */
 const PAGE_ELEMENTS_MAX = 50;
 const PAGE_BYTES = 4 * 2 ** 20;
-const CELL_BYTES = 200;
-const LABEL_BYTES = 40;
 const SOUGHT_CHARS_MAX = 65_536;
 
 interface Props {
@@ -23,23 +24,9 @@ interface Props {
 
 export function CollectionView(props: Props): VNode {
   const { facts, type, offer } = props;
-  const { columns, fields, orders = [] } = type;
+  const { orders = [] } = type;
   const [order, setOrder] = useState(orders[0] ?? '');
   const [sought, setSought] = useState('');
-  const add = (): void =>
-    offer(facts, {
-      title: `Add to the ${typeName(facts.type).toLowerCase()}`,
-      body: fields.map((name) => <BytesField name={name} />),
-      verb: 'Add',
-      calls: (values) => [
-        type.add(
-          facts.key,
-          fields.map((name) => bytesIn(values, name)),
-        ),
-      ],
-      done: 'The element is added.',
-      ifZero: `This ${columns[0]?.toLowerCase()} exists already.`,
-    });
   return (
     <>
       <div class="row">
@@ -51,13 +38,23 @@ export function CollectionView(props: Props): VNode {
           value={sought}
           search={setSought}
         />
-        <button class="primary" onClick={add}>
-          Add element
-        </button>
+        {mayChange(facts, type.adds) && (
+          <button class="primary" onClick={() => offer(facts, addition(facts, type))}>
+            Add element
+          </button>
+        )}
       </div>
       <Elements key={`${order} ${sought}`} {...props} reversed={order === orders[1]} sought={sought} />
     </>
   );
+}
+
+/** Resolves to the time at which each field of a hash expires, by the browser's clock; `null` for never. */
+async function expiryTimesOf(facts: KeyFacts, rows: readonly Row[]): Promise<(number | null)[]> {
+  if (facts.type !== 'hash' || rows.length === 0 || !may(facts, 'hpttl')) return [];
+  const fields = rows.map(([field = '']) => field);
+  const ttls = await command<number[]>(['HPTTL', facts.key, 'FIELDS', `${fields.length}`, ...fields]);
+  return ttls.map((ms) => (ms < 0 ? null : Date.now() + ms));
 }
 
 function Elements({
@@ -68,68 +65,62 @@ function Elements({
   sought,
 }: Props & { reversed: boolean; sought: string }): VNode {
   const { key, length, bytes } = facts;
-  const { columns, write, remark } = type;
-  const [, column = ''] = columns;
+  const { columns, remark } = type;
   const [cursor, pager] = usePages('0');
   const count = Math.min(PAGE_ELEMENTS_MAX, 1 + Math.floor((PAGE_BYTES * length) / (bytes ?? 1)));
   const loaded = useLoad(async () => {
-    if (sought === '') return { seen: facts, ...(await type.page(key, cursor, count, reversed)) };
-    return { seen: facts, rows: await type.find(key, sought, count), next: null };
+    const page =
+      sought === ''
+        ? await type.page(key, cursor, count, reversed)
+        : { rows: await type.find(key, sought, count), next: null };
+    return { seen: facts, ...page, expiryTimes: await expiryTimesOf(facts, page.rows) };
   }, [facts, cursor]);
-  const { seen = facts, rows = [], next = null } = loaded.data ?? {};
-  const edit = (name: string, value: string, call: NonNullable<typeof write>): void =>
-    offer(seen, {
-      title: `Edit ${shown(name, LABEL_BYTES)}`,
-      body: <BytesField name={column} bytes={value} />,
-      verb: 'Save',
-      calls: (values) => [call(key, name, bytesIn(values, column))],
-      done: 'The element is saved.',
-    });
-  const remove = (name: string, rest: Row): void =>
-    offer(seen, {
-      title: 'Remove this element?',
-      body: [[name], rest].map(
-        (cells) => cells.length > 0 && <p class="data">{cellText(cells, CELL_BYTES)}</p>,
-      ),
-      verb: 'Remove',
-      danger: true,
-      calls: () => type.remove(key, name),
-      done: 'The element is removed.',
-    });
+  const { seen = facts, rows = [], next = null, expiryTimes = [] } = loaded.data ?? {};
+  const cell = type.cell && mayChange(facts, type.cell.writes) ? type.cell : undefined;
+  const mayRemove = mayChange(facts, ...type.removes);
   return (
     <>
       <Pending of={loaded} />
       <div class="scroll" key={cursor}>
         <Table name="Elements" class={`elements of-${facts.type}`} columns={[...columns, 'Actions']}>
-          {rows.map(([name = '', ...rest]) => {
-            const [value = ''] = rest;
+          {rows.map(([name = '', ...rest], at) => {
+            const isTooLong = (rest[0]?.length ?? 0) > PART_BYTES;
             const label = shown(name, LABEL_BYTES);
+            const element = { facts: seen, type, rows, at };
+            const expiresAt = expiryTimes[at] ?? null;
             return (
               <tr key={name}>
-                <Cell cells={[name]} remark={remark?.(name)} />
+                <Cell cells={[name]}>
+                  {expiresAt === null ? (
+                    remark?.(name)
+                  ) : (
+                    <>
+                      expires <Countdown end={expiresAt} />
+                    </>
+                  )}
+                </Cell>
                 {rest.length > 0 && (
-                  <Cell
-                    cells={rest}
-                    remark={write && value.length > PART_BYTES ? 'Too long to be edited here. ' : ''}
-                  />
+                  <Cell cells={rest}>{cell && isTooLong && 'Too long to be edited here. '}</Cell>
                 )}
                 <td>
-                  {write && value.length <= PART_BYTES && (
+                  {cell && !isTooLong && (
                     <button
                       class="link"
                       aria-label={`Edit ${label}`}
-                      onClick={() => edit(name, value, write)}
+                      onClick={() => offer(seen, editing(element, cell))}
                     >
                       Edit
                     </button>
                   )}
-                  <button
-                    class="link danger"
-                    aria-label={`Remove ${label}`}
-                    onClick={() => remove(name, rest)}
-                  >
-                    Remove
-                  </button>
+                  {mayRemove && (
+                    <button
+                      class="link danger"
+                      aria-label={`Remove ${label}`}
+                      onClick={() => offer(seen, removal(element))}
+                    >
+                      Remove
+                    </button>
+                  )}
                 </td>
               </tr>
             );
@@ -140,31 +131,21 @@ function Elements({
         <p class="empty">No element has this {type.foundBy}.</p>
       )}
       {sought !== '' && rows.length > count && <p class="muted">Only the first matches are shown.</p>}
-      {pager(next)}
+      {pager(next, loaded.isCurrent && rows.length === 0)}
     </>
   );
 }
 
-/** Shows the first `max` bytes of one value, or of the fields and values of an entry, one pair per line. */
-function cellText(cells: Row, max: number): string {
-  let [text, left] = ['', max];
-  for (const [at, cell] of cells.entries()) {
-    const isField = at % 2 === 0 && cells.length > 1;
-    const part = shown(cell, left);
-    text += isField ? `${at === 0 ? '' : '\n'}${part.replaceAll(/:(?= )/g, escaped)}: ` : part;
-    left -= cell.length;
-    if (left < 0) break;
-  }
-  return text;
-}
-
-function Cell({ cells, remark }: { cells: Row; remark: string | undefined }): VNode {
+/** `children`: a remark below the text. */
+function Cell({ cells, children }: { cells: Row; children: ComponentChildren }): VNode {
   const [long, setLong] = useState(false);
   const bytes = cells.reduce((sum, cell) => sum + cell.length, 0);
   return (
     <td>
-      <p class="data">{cellText(cells, long ? PART_BYTES : CELL_BYTES)}</p>
-      {remark && <small>{remark}</small>}
+      <p class="data">
+        <Escaped text={cellText(cells, long ? PART_BYTES : CELL_BYTES)} />
+      </p>
+      {children && <small>{children}</small>}
       {bytes > CELL_BYTES && (
         <button class="link" aria-expanded={long} onClick={() => setLong(!long)}>
           {long ? 'Less' : `More of ${size(bytes)}`}

@@ -107,7 +107,7 @@ function Members({ facts, group }: { facts: KeyFacts; group: string }): VNode {
           ))}
         </Table>
       )}
-      {pendingPager(pending[PAGE_ROWS]?.[0] ?? null)}
+      {pendingPager(pending[PAGE_ROWS]?.[0] ?? null, loaded.isCurrent && pending.length === 0)}
       {all?.length === 0 && <p class="muted">No consumer has read from this group.</p>}
     </>
   );
@@ -117,5 +117,5 @@ function Members({ facts, group }: { facts: KeyFacts; group: string }): VNode {
 function usePageOf<Item>(items: readonly Item[] = []): [readonly Item[], VNode | null] {
   const [from, pager] = usePages(0);
   const end = from + PAGE_ROWS;
-  return [items.slice(from, end), pager(end < items.length ? end : null)];
+  return [items.slice(from, end), pager(end < items.length ? end : null, from >= items.length)];
 }

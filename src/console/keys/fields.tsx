@@ -1,57 +1,101 @@
-/** Form fields for bytes, in the notation of `bytes.ts`. */
-import type { TargetedClipboardEvent, VNode } from 'preact';
-import { useState } from 'preact/hooks';
-import { bytesOf, escaped, hasEscapes, literal, parsed, shown } from '../base/bytes.ts';
+/** The form field for bytes. */
+import type { TargetedInputEvent, TargetedKeyboardEvent, VNode } from 'preact';
+import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { visible } from '../base/bytes.ts';
+import { endingsOf, LineEndings } from '../base/line-endings.ts';
+import { type NotationName, notationOf, NOTATIONS } from '../base/notations.ts';
 import type { FormValues } from '../parts/dialog.tsx';
 
 /** Values longer than this are shown in parts, and can't be edited. */
 export const PART_BYTES = 65_536;
+const ENDING_NAMES: Readonly<Record<string, string>> = { '\r\n': 'CRLF', '\r': 'CR', '\n': 'LF' };
 
-export function BytesField({ name, bytes = '' }: { name: string; bytes?: string }): VNode {
-  const lines = name === 'Value';
-  const [text, setText] = useState(() => shown(bytes, Infinity, lines));
-  /** Whether the console has written escapes. Otherwise those of the user may be text, as in `C:\x64`. */
-  const [isEscaped, setEscaped] = useState(() => hasEscapes(text));
-  /** A browser would drop carriage returns, and in a field of one line also newlines. */
-  const onPaste = (event: TargetedClipboardEvent<HTMLInputElement | HTMLTextAreaElement>): void => {
-    const field = event.currentTarget;
-    const pasted = event.clipboardData?.getData('text/plain') ?? '';
-    const dropped = lines ? /\r/g : /[\r\n]/g;
-    if (pasted.search(dropped) === -1) return;
-    const kept = literal(pasted).replaceAll(dropped, escaped);
-    if (!hasEscapes(text)) setEscaped(true);
-    event.preventDefault();
-    field.setRangeText(kept, field.selectionStart ?? 0, field.selectionEnd ?? 0, 'end');
-    setText(field.value);
+function editorOf(bytes: string, notation: NotationName): { notation: NotationName; lines: LineEndings } {
+  return { notation, lines: new LineEndings(NOTATIONS[notation].write(bytes) ?? '') };
+}
+
+/**
+ * Every field is a text area, because an input drops line breaks. In all but "Value", Enter submits the form.
+ */
+export function BytesField({ name, bytes: initial = '' }: { name: string; bytes?: string }): VNode {
+  const isLong = name === 'Value';
+  const id = useId();
+  const area = useRef<HTMLTextAreaElement>(null);
+  const [{ notation, lines }, setEditor] = useState(() => editorOf(initial, notationOf(initial)));
+  /** Of the edit that is under way. */
+  const edit = useRef({ start: 0, inserted: '' });
+  const { read, hint } = NOTATIONS[notation];
+  const bytes = read(lines.text);
+  useLayoutEffect(() => area.current?.setCustomValidity(bytes === null ? hint : ''));
+
+  const inserts = (data: DataTransfer | null): void => {
+    edit.current.inserted = data?.getData('text/plain') ?? '';
   };
-  const onInput = ({ currentTarget }: { currentTarget: { value: string } }): void =>
-    setText(currentTarget.value);
-  const shared = { name, class: 'data', spellcheck: false, value: text, onInput, onPaste };
+  const onInput = ({ currentTarget, inputType }: TargetedInputEvent<HTMLTextAreaElement>): void => {
+    const { value, selectionStart, selectionEnd: end } = currentTarget;
+    // Dropped text is selected, and does not replace the selection.
+    const start = inputType === 'insertFromDrop' ? selectionStart : edit.current.start;
+    const inserted = /^insertFrom(Paste|Drop)/.test(inputType) ? edit.current.inserted : '';
+    if (inputType.startsWith('history')) lines.restore(value);
+    else lines.edit(value, { start, end, inserted });
+    setEditor({ notation, lines });
+  };
+  const onKeyDown = (event: TargetedKeyboardEvent<HTMLTextAreaElement>): void => {
+    if (isLong || event.key !== 'Enter' || event.shiftKey || event.isComposing) return;
+    event.preventDefault();
+    event.stopPropagation();
+    event.currentTarget.form?.requestSubmit();
+  };
+  const remarks = notation === 'Text' ? remarksOn(lines.text, isLong) : hint;
   return (
-    <>
-      <label>
-        {name}
-        {lines ? <textarea {...shared} rows={8} /> : <input {...shared} autocomplete="off" />}
-        {isEscaped && hasEscapes(text) && (
-          <small>Each \xHH is one byte. To store such text as it is, write its backslash as \x5c.</small>
-        )}
-      </label>
-      {!isEscaped && hasEscapes(text) && (
-        <label>
-          Store each \xHH as
-          <select name={`${name} escapes`} required>
-            <option value="" />
-            <option value="text">text, as typed</option>
-            <option value="bytes">one byte</option>
-          </select>
-        </label>
-      )}
-    </>
+    <div class="field">
+      <label for={id}>{name}</label>
+      <textarea
+        id={id}
+        ref={area}
+        class="data"
+        rows={isLong ? 8 : 1}
+        spellcheck={false}
+        autocapitalize="off"
+        aria-describedby={`${id}-remarks`}
+        value={lines.shown}
+        onBeforeInput={({ currentTarget }) => (edit.current.start = currentTarget.selectionStart)}
+        onPaste={({ clipboardData }) => inserts(clipboardData)}
+        onDrop={({ dataTransfer }) => inserts(dataTransfer)}
+        onInput={onInput}
+        onKeyDown={onKeyDown}
+      />
+      <small id={`${id}-remarks`}>{remarks}</small>
+      <select
+        aria-label="Notation"
+        aria-controls={id}
+        disabled={bytes === null}
+        value={notation}
+        onChange={({ currentTarget }) =>
+          setEditor(editorOf(bytes ?? '', currentTarget.value as NotationName))
+        }
+      >
+        {Object.keys(NOTATIONS).map((each) => (
+          <option disabled={each === 'Text' && notationOf(bytes ?? '') !== 'Text'}>{each}</option>
+        ))}
+      </select>
+      <input type="hidden" name={name} value={bytes === null ? 'malformed' : btoa(bytes)} />
+    </div>
   );
 }
 
+/** Names what a text area does not show. */
+function remarksOn(text: string, isLong: boolean): string {
+  const endings = [...new Set(endingsOf(text))].map((ending) => ENDING_NAMES[ending]).join(', ');
+  const rest = text.replaceAll('\r', '');
+  return [
+    endings === '' || (isLong && endings === 'LF') ? '' : `Line endings: ${endings}.`,
+    visible(rest, true) === rest ? '' : 'Has invisible characters, which Escapes shows.',
+  ].join(' ');
+}
+
 export function bytesIn(values: FormValues, name: string): string {
-  return values(`${name} escapes`) === 'text' ? bytesOf(values(name)) : parsed(values(name));
+  return atob(values(name));
 }
 
 /** Returns the name for a key. An empty one is valid, but most likely a mistake. */

@@ -1,78 +1,58 @@
 /** One key: its metadata, the actions that apply to any key, and the view for its type. */
 import type { VNode } from 'preact';
 import { useContext, useEffect, useRef, useState } from 'preact/hooks';
-import { ApiError, command, selected } from '../base/api.ts';
+import { command, selected, view } from '../base/api.ts';
 import { shownKey } from '../base/bytes.ts';
-import { count, duration, size } from '../base/format.ts';
+import { hasCode } from '../base/errors.ts';
+import { count, size } from '../base/format.ts';
+import { mayChange } from '../base/permissions.ts';
 import { type Loaded, useLoad } from '../base/use-load.ts';
-import { Confirm } from '../parts/dialog.tsx';
+import { Confirm, type DialogOptions } from '../parts/dialog.tsx';
 import { Choice, Fact, Pending } from '../parts/widgets.tsx';
 import { CollectionView } from './collection-view.tsx';
 import { ConsumerGroups } from './consumer-groups.tsx';
 import { DocumentView } from './document-view.tsx';
-import { BytesField, nameIn, PART_BYTES } from './fields.tsx';
+import { Expiry, newTtl, noTtl } from './expiry.tsx';
+import { BytesField, PART_BYTES } from './fields.tsx';
 import { ForcedRelease, LeaseLink, LockView } from './lock-view.tsx';
-import { renameKey } from './rename.ts';
-import { runIfUnchanged } from './store.ts';
+import { renaming } from './rename.ts';
+import { changing, type Place, type SeenKey, versionsOf } from './store.ts';
 import { StringView } from './string-view.tsx';
 import { TypeBadge } from './key-name.tsx';
-import {
-  BLOOM,
-  COLLECTIONS,
-  DOCUMENT,
-  type KeyFacts,
-  LOCK,
-  type Offer,
-  type SeenKey,
-  STRING,
-} from './types.ts';
+import { BLOOM, COLLECTIONS, DOCUMENT, type KeyFacts, LOCK, type Offer } from './types.ts';
 
 /** A longer name is shown in full only on request. */
 const HEADING_BYTES = 200;
 /** A key with a longer name is not polled. */
 const POLLED_NAME_BYTES_MAX = 4096;
-const UNIT_MS: Readonly<Record<string, number>> = {
-  '': 1000,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  min: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
 
-function msOf(text: string): number {
-  const [, number, unit = ''] = /^(\d+(?:\.\d+)?) *([a-z]*)$/.exec(text.toLowerCase()) ?? [];
-  const ms = Math.round(Number(number) * (UNIT_MS[unit] ?? 0));
-  if (ms > 0) return ms;
-  throw new Error(`"${text}" is not a valid time to live. Write it as 90, 15 min, 24 h or 7 d.`);
-}
+type Sighting = SeenKey & Pick<KeyFacts, 'version'>;
 
 /**
  * Sends the commands one at a time: with a key name of megabytes, concurrent requests would stall the node.
  */
-async function factsOf(seen: SeenKey): Promise<KeyFacts> {
-  const { key, version } = seen;
-  const type = await command<string>(['TYPE', key]);
-  const length =
-    type === DOCUMENT || type === LOCK
-      ? 0
-      : await command<number>([type === BLOOM ? 'BF.CARD' : (COLLECTIONS[type] ?? STRING).length, key]);
-  const ttlMs = Number(await command(['PTTL', key]));
-  // The value is shown even if the user may not run MEMORY USAGE.
-  const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
-  const lease =
-    version !== null ? await command<number | null>(['KVORUM.LEASE', 'OF', key]).catch(() => null) : null;
-  return { ...seen, type, length, expiresAt: ttlMs < 0 ? null : Date.now() + ttlMs, bytes, lease };
+async function factsOf(seen: Sighting): Promise<KeyFacts> {
+  const { database, key } = seen;
+  const read = <Result,>(...words: string[]): Promise<Result> => command([...words, key], database);
+  const { commands: denied } = await view('denied', { key }, database);
+  const type = await read<string>('TYPE');
+  const length = [DOCUMENT, LOCK, 'none'].includes(type)
+    ? 0
+    : await read<number>(type === BLOOM ? 'BF.CARD' : (COLLECTIONS[type]?.length ?? 'STRLEN'));
+  const ttlMs = Number(await read('PTTL'));
+  const expiresAt = ttlMs < 0 ? null : Date.now() + ttlMs;
+  const bytes = denied.includes('memory|usage')
+    ? null
+    : await read<number | null>('MEMORY', 'USAGE').catch(() => null);
+  const lease = denied.includes('kvorum.lease|of') ? null : await read<number | null>('KVORUM.LEASE', 'OF');
+  return { ...seen, type, length, expiresAt, bytes, lease, denied };
 }
 
-async function see(key: string): Promise<SeenKey> {
-  const { database } = selected;
+async function see(place: Place): Promise<Sighting> {
   try {
-    const found = await command<{ version: number } | null>(['KVORUM.VERSION', key]);
-    return { database, key, version: found?.version ?? 0 };
+    return { ...place, ...(await versionsOf(place)) };
   } catch (error) {
-    if (error instanceof ApiError && error.code === 'NOPERM') return { database, key, version: null };
+    if (hasCode(error, 'NOPERM')) return { ...place, version: null, createVersion: 0 };
     throw error;
   }
 }
@@ -83,11 +63,12 @@ async function see(key: string): Promise<SeenKey> {
  */
 function useFacts(key: string): Loaded<KeyFacts> & { readonly refresh: () => Promise<void> } {
   const last = useRef<KeyFacts>(null);
+  const [place] = useState({ database: selected.database, key });
   const loaded = useLoad(
     async (signal) => {
       const known = last.current;
       if (known !== null && (known.version === null || key.length > POLLED_NAME_BYTES_MAX)) return known;
-      const seen = await see(key);
+      const seen = await see(place);
       const facts = known?.version === seen.version ? known : await factsOf(seen);
       if (!signal.aborted && last.current === known) last.current = facts;
       return facts;
@@ -97,20 +78,12 @@ function useFacts(key: string): Loaded<KeyFacts> & { readonly refresh: () => Pro
   );
   const refresh = async (): Promise<void> => {
     // After a failure, the next load reports the error.
-    last.current = await see(key)
+    last.current = await see(place)
       .then(factsOf)
       .catch(() => null);
     loaded.reload();
   };
   return { ...loaded, ...(loaded.data && last.current && { data: last.current }), refresh };
-}
-
-function subjectOf({ database, key }: SeenKey): VNode {
-  return (
-    <>
-      <code>{shownKey(key)}</code> in database {database}
-    </>
-  );
 }
 
 export function KeyView({
@@ -129,74 +102,55 @@ export function KeyView({
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => heading.current?.focus(), []);
   const facts = loaded.data;
-  const ttlMs = facts?.expiresAt ? Math.max(0, facts.expiresAt - Date.now()) : null;
   const isLock = facts?.type === LOCK;
   const collection = COLLECTIONS[facts?.type ?? ''];
-  /** Shows the newer value behind a dialog whose change has failed. */
-  const failed = (error: unknown): never => {
-    void loaded.refresh();
-    throw error;
-  };
-  const offer: Offer = (seen, { calls, done, ifZero, ...dialog }) =>
+  const ask = ({ database, key }: Place, { act, ...dialog }: DialogOptions): void =>
     confirm({
       ...dialog,
-      subject: subjectOf(seen),
-      async act(values) {
-        const [reply] = await runIfUnchanged(seen, calls(values)).catch(failed);
-        if (reply === 0 && ifZero !== undefined) throw new Error(ifZero);
+      subject: (
+        <>
+          <code>{shownKey(key)}</code> in database {database}
+        </>
+      ),
+      act: (...args) =>
+        act(...args).catch((error: unknown) => {
+          // Shows the newer value behind the dialog.
+          void loaded.refresh();
+          throw error;
+        }),
+    });
+  const offer: Offer = (seen, change) =>
+    ask(seen, {
+      ...change,
+      act: changing(seen, change, async () => {
         changed();
         // Otherwise the user's next change could conflict with this one.
         await loaded.refresh();
-        return done;
-      },
-    });
-  const expire = (seen: SeenKey): void =>
-    offer(seen, {
-      title: 'Set the time to live',
-      body: (
-        <label>
-          Seconds from now, or with min, h or d; empty for no expiry
-          <input
-            name="seconds"
-            autocomplete="off"
-            defaultValue={ttlMs === null ? '' : `${Math.ceil(ttlMs / 1000)}`}
-          />
-        </label>
-      ),
-      verb: 'Set',
-      calls(values) {
-        const seconds = values('seconds').trim();
-        return [seconds === '' ? ['PERSIST', name] : ['PEXPIRE', name, `${msOf(seconds)}`]];
-      },
-      done: 'The time to live is set.',
+        return change.done;
+      }),
     });
   const rename = (seen: SeenKey): void =>
-    confirm({
+    ask(seen, {
       title: 'Rename the key',
-      subject: subjectOf(seen),
       body: <BytesField name="Name" bytes={name.length > PART_BYTES ? '' : name} />,
       verb: 'Rename',
-      async act(values) {
-        const to = nameIn(values);
-        await renameKey(seen, to).catch(failed);
+      act: renaming(seen, (to) => {
         setOpen(to);
         changed();
         return 'The key is renamed.';
-      },
+      }),
     });
   const remove = (seen: SeenKey): void =>
-    confirm({
+    ask(seen, {
       title: 'Delete this key?',
-      subject: subjectOf(seen),
       body: isLock && <ForcedRelease />,
       verb: 'Delete',
       danger: true,
-      async act() {
-        await runIfUnchanged(seen, [['DEL', name]]).catch(failed);
+      act: changing(seen, { calls: () => [['DEL', name]] }, async () => {
         setOpen(null);
         changed();
         return 'The key is deleted.';
-      },
+      }),
     });
   return (
     <>
@@ -227,11 +181,7 @@ export function KeyView({
               {facts.bytes !== null && <Fact name="Memory">{size(facts.bytes)}</Fact>}
               {!isLock && (
                 <Fact name="Expires">
-                  {ttlMs !== null
-                    ? `in ${duration(ttlMs)}`
-                    : facts.lease === null
-                      ? 'never'
-                      : 'with its lease'}
+                  <Expiry facts={facts} />
                 </Fact>
               )}
               {facts.lease !== null && (
@@ -241,11 +191,20 @@ export function KeyView({
               )}
             </dl>
             <div class="row">
-              {!isLock && <button onClick={() => expire(facts)}>Set TTL</button>}
-              {!isLock && <button onClick={() => rename(facts)}>Rename</button>}
-              <button class="danger" onClick={() => remove(facts)}>
-                Delete
-              </button>
+              {!isLock && mayChange(facts, 'pexpire') && (
+                <button onClick={() => offer(facts, newTtl(facts))}>Set TTL</button>
+              )}
+              {facts.expiresAt !== null && mayChange(facts, 'persist') && (
+                <button onClick={() => offer(facts, noTtl(facts))}>Remove TTL</button>
+              )}
+              {!isLock && mayChange(facts, 'renamenx') && (
+                <button onClick={() => rename(facts)}>Rename</button>
+              )}
+              {mayChange(facts, 'del') && (
+                <button class="danger" onClick={() => remove(facts)}>
+                  Delete
+                </button>
+              )}
             </div>
           </div>
           {facts.type === 'stream' && (

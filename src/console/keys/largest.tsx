@@ -68,6 +68,7 @@ export function LargestKeys({ params }: { params: Params }): VNode {
           ))}
         </Table>
       </div>
+      {keys.length === KEYS_MAX && <p class="muted">Only the {KEYS_MAX} largest keys are shown.</p>}
       {next === end && keys.length === 0 && <p class="empty">There are no keys that you may read.</p>}
     </Split>
   );

@@ -73,8 +73,9 @@ function Claims(props: { name: string; first: string; claims: readonly Claim[]; 
 export function ForcedRelease(): VNode {
   return (
     <p class="notice warning">
-      Deleting a lock does not stop its holders, and a waiter can acquire it immediately. Only their guarded
-      writes are rejected.
+      Deleting a lock does not stop its holders; only their guarded writes are rejected. Its queue is
+      discarded, and the next client to ask gets the lock. To pass it to the first waiter, revoke the holder’s
+      lease instead.
     </p>
   );
 }

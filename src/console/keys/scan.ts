@@ -1,7 +1,8 @@
 /** Scans the keys of all shards, one range of buckets after the other: see the server's `key-tree.ts`. */
 import type { Views } from '../../server/console/views.ts';
 import { type KeyFilter, type KeyRow, scanRanges } from '../../server/reports/key-tree.ts';
-import { ApiError, view } from '../base/api.ts';
+import { view } from '../base/api.ts';
+import { hasCode } from '../base/errors.ts';
 
 /** What the user is looking for, and where. */
 export interface Scope extends KeyFilter {
@@ -35,7 +36,7 @@ export function scan<Name extends 'tree' | 'names' | 'memory'>(
   return scanRanges<Views[Name]['parts']>(buckets, async (from, to) => {
     const response = await view(name, { ...filter, ...fields, from, to }, database).catch(
       (error: unknown) => {
-        if (error instanceof ApiError && error.code === 'TOOLONG' && to - from > 1) return null;
+        if (hasCode(error, 'TOOLONG') && to - from > 1) return null;
         throw error;
       },
     );

@@ -1,31 +1,156 @@
-/** Every change to a key goes through here, and applies only to the version that the user saw. */
-import { ApiError, ask } from '../base/api.ts';
-import { jsonOf } from '../base/bytes.ts';
-import type { Call, SeenKey } from './types.ts';
+/**
+ * Every change to a key goes through here. It depends only on what the user saw and changed: that the key is
+ * still the same one, and that the parts which the change replaces still have their values. The node checks
+ * both in the transaction that writes, so other clients may change the rest of the key at any rate.
+ */
+import { command, readOnly } from '../base/api.ts';
+import { type JsonBytes, jsonOf } from '../base/bytes.ts';
+import { hasCode } from '../base/errors.ts';
+import type { Once, Write } from '../base/once.ts';
+import { type Act, Conflict, type FormValues } from '../parts/dialog.tsx';
+import { PART_BYTES } from './fields.tsx';
 
-const CHANGED =
-  'Another client has changed this key meanwhile; nothing was written. Copy what you typed, and cancel to see the new value. If the key changes constantly, use the command line.';
-const GONE = 'The key does not exist any more; nothing was written.';
+/** How often a change is tried that other writes may overtake without a conflict. */
+export const ATTEMPTS_MAX = 10;
 export const EXISTS = 'A key of this name exists already.';
+export const OVERTAKEN = 'The key changes too quickly for this; nothing was written. Try again.';
+const GONE = 'The key does not exist any more; nothing was written.';
+const REPLACED = 'Another client has deleted this key, and created a new one; nothing was written.';
 
-interface Outcome {
+export type Call = readonly string[];
+/** A condition of `POST /v1/transaction`, without its key. */
+export type Condition = Readonly<Record<string, JsonBytes | number | boolean>>;
+
+export interface Place {
+  readonly database: number;
+  readonly key: string;
+}
+
+export interface Versions {
+  /** 0 if the key is missing. */
+  readonly version: number;
+  /** Tells the key from a later one of the same name; 0 if that is unknown. */
+  readonly createVersion: number;
+}
+
+export type SeenKey = Place & Pick<Versions, 'createVersion'>;
+
+/** A part of a key, as the user saw it. */
+export interface SeenPart {
+  readonly value: string;
+  /** Holds while the part has that value. */
+  readonly condition: Condition;
+  /** Resolves to the present value; `null` if the part is missing. */
+  readonly read: () => Promise<string | null>;
+}
+
+/** What to tell the user about a conflict, and what to run if the user insists; `null` if nothing can be. */
+export interface Resolution {
+  readonly message: string;
+  /** The value to show. */
+  readonly current: string | null;
+  readonly anyway: Pick<Change, 'calls' | 'ifNothing'> | null;
+}
+
+export interface Change {
+  readonly calls: (values: FormValues) => readonly Call[];
+  /** The error if the first command finds nothing to do, and replies 0, -1, nil or no result for a path. */
+  readonly ifNothing?: string;
+  readonly parts?: readonly SeenPart[];
+  /** Called with the present value of the first part. By default, the user may overwrite it. */
+  readonly resolve?: (current: string | null) => Resolution | Promise<Resolution>;
+}
+
+export interface Outcome {
   readonly succeeded: boolean;
   readonly results: readonly unknown[];
   readonly versions: readonly number[];
 }
 
-/**
- * Runs the commands as a transaction and resolves to their replies, unless the key has another version by
- * now. If one fails, none takes effect.
- */
-export async function runIfUnchanged(
-  { database, key, version }: SeenKey,
+export function transactionOf(
+  { database, key }: Place,
+  conditions: readonly Condition[],
   calls: readonly Call[],
-): Promise<readonly unknown[]> {
-  if (version === null) throw new ApiError('NOPERM', 'To change a key here, you need KVORUM.VERSION.');
-  // oxlint-disable-next-line unicorn/no-thenable -- the field of the API
-  const body = { if: [{ key: jsonOf(key), version }], then: calls.map((call) => call.map(jsonOf)) };
-  const { succeeded, results, versions } = await ask<Outcome>('v1/transaction', { body, database });
-  if (!succeeded) throw new Error(version === 0 ? EXISTS : versions[0] === 0 ? GONE : CHANGED);
-  return results;
+): Write {
+  const body = {
+    if: conditions.map((condition) => ({ key: jsonOf(key), ...condition })),
+    // oxlint-disable-next-line unicorn/no-thenable -- the field of the API
+    then: calls.map((call) => call.map(jsonOf)),
+  };
+  return { path: 'v1/transaction', body, database };
+}
+
+export async function versionsOf({ database, key }: Place): Promise<Versions> {
+  const versions = await readOnly(command<Versions | null>(['KVORUM.VERSION', key], database));
+  return versions ?? { version: 0, createVersion: 0 };
+}
+
+export function sameKey({ createVersion }: SeenKey): Condition {
+  return createVersion === 0 ? { exists: true } : { createVersion };
+}
+
+/**
+ * Resolves to the key's version. Rejects if it is gone or another one, to which `actOn` can then be applied.
+ */
+export async function requireSameKey(seen: SeenKey, actOn: (key: SeenKey) => Act): Promise<number> {
+  const { version, createVersion } = await versionsOf(seen);
+  if (version === 0) throw new Error(GONE);
+  if (seen.createVersion === 0 || createVersion === seen.createVersion) return version;
+  throw new Conflict(REPLACED, null, actOn({ ...seen, createVersion: 0 }));
+}
+
+export async function createKey(once: Once, place: Place, call: Call): Promise<void> {
+  const { succeeded } = await once.send<Outcome>(() => transactionOf(place, [{ exists: false }], [call]));
+  if (!succeeded) throw new Error(EXISTS);
+}
+
+/**
+ * Returns the action of a dialog that makes the change. `done` is called after it, and returns the message.
+ */
+export function changing(seen: SeenKey, change: Change, done: () => Promise<string>): Act {
+  const { parts = [], ifNothing, resolve = (current) => overwriting(change, current) } = change;
+
+  /** Rejects if what the user saw has changed. Otherwise resolves to a version at which it had not. */
+  async function compare(): Promise<number> {
+    const version = await requireSameKey(seen, (key) => changing(key, change, done));
+    const values = await readOnly(Promise.all(parts.map(({ read }) => read())));
+    if (parts.every(({ value }, at) => value === values[at])) return version;
+    const { message, current, anyway } = await resolve(values[0] ?? null);
+    if (anyway === null) throw new Error(message);
+    throw new Conflict(message, current?.slice(0, PART_BYTES) ?? null, changing(seen, anyway, done));
+  }
+
+  return async (values, once) => {
+    const calls = change.calls(values);
+    // The node compares no value that is too long to send back, and no element before an upgrade is
+    // finalized. The page then compares, and the write depends on the version at which it did.
+    let pageCompares = parts.some(({ value }) => value.length > PART_BYTES);
+    const prepare = async (): Promise<Write> =>
+      transactionOf(
+        seen,
+        pageCompares
+          ? [{ version: await compare() }]
+          : [sameKey(seen), ...parts.map((part) => part.condition)],
+        calls,
+      );
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
+      const outcome = await once
+        .send<Outcome>(prepare)
+        .catch((error: unknown) => (hasCode(error, 'version') ? null : Promise.reject(error)));
+      if (outcome?.succeeded === true) {
+        const [reply = null] = outcome.results.slice(0, 1).flat();
+        if (ifNothing !== undefined && (reply === 0 || reply === -1 || reply === null))
+          throw new Error(ifNothing);
+        return done();
+      }
+      // The next attempt also finds out what has changed.
+      pageCompares = true;
+    }
+    throw new Error(OVERTAKEN);
+  };
+}
+
+function overwriting({ calls, ifNothing }: Change, current: string | null): Resolution {
+  const message = `Another client has ${current === null ? 'removed' : 'changed'} this value; nothing was written.`;
+  return { message, current, anyway: { calls, ...(ifNothing !== undefined && { ifNothing }) } };
 }

@@ -2,36 +2,42 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { command, download } from '../base/api.ts';
-import { bytesOf, hexOf, type JsonBytes, percentEncoded, shown, textOf } from '../base/bytes.ts';
+import { bytesOf, hexOf, type JsonBytes, jsonOf, percentEncoded, textOf } from '../base/bytes.ts';
 import { count } from '../base/format.ts';
+import { indented } from '../base/json-text.ts';
+import { mayChange } from '../base/permissions.ts';
 import { useLoad } from '../base/use-load.ts';
-import { Choice, Pending, Problem, usePages } from '../parts/widgets.tsx';
+import { Choice, Pending, Problem, usePages, Value } from '../parts/widgets.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
 import type { KeyFacts, Offer } from './types.ts';
 
 const URL_KEY_BYTES_MAX = 1024;
 const HEX_ROW_BYTES = 16;
-const INDENT_MAX = 20;
 /** The continuation bytes of a UTF-8 character. */
 const CHARACTER_REST = /^[\x80-\xbf]{0,3}/;
 
+/** Fetches three extra bytes, in case the part ends inside a UTF-8 character. */
+async function partAt({ database, key }: KeyFacts, from: number): Promise<string> {
+  return bytesOf(
+    await command<JsonBytes>(['GETRANGE', key, `${from}`, `${from + PART_BYTES + 2}`], database),
+  );
+}
+
 export function StringView({ facts, offer }: { facts: KeyFacts; offer: Offer }): VNode {
   const { key } = facts;
-  const [from, pager] = usePages(0);
+  const [wanted, pager] = usePages(0);
   const [chosen, choose] = useState('');
   const [error, setError] = useState<Error>();
-  // Fetch three extra bytes, in case the part ends inside a UTF-8 character.
-  const range = ['GETRANGE', key, `${from}`, `${from + PART_BYTES + 2}`];
   const loaded = useLoad(
-    async () => ({ seen: facts, fetched: bytesOf(await command<JsonBytes>(range)) }),
-    [facts, from],
+    async () => ({ seen: facts, from: wanted, fetched: await partAt(facts, wanted) }),
+    [facts, wanted],
   );
   if (loaded.data === undefined) return <Pending of={loaded} />;
-  const { seen, fetched } = loaded.data;
+  const { seen, from, fetched } = loaded.data;
   const { length } = seen;
   const end = Math.min(length, from + PART_BYTES);
   const bytes = fetched.slice(0, PART_BYTES);
-  const whole = length <= PART_BYTES;
+  const whole = from === 0 && fetched.length <= PART_BYTES;
   const rest = CHARACTER_REST.exec(fetched.slice(PART_BYTES))?.[0] ?? '';
   const characters = (from === 0 ? bytes : bytes.replace(CHARACTER_REST, '')) + rest;
   const isText = textOf(characters) !== null;
@@ -46,7 +52,16 @@ export function StringView({ facts, offer }: { facts: KeyFacts; offer: Offer }):
       body: <BytesField name="Value" bytes={bytes} />,
       verb: 'Save',
       calls: (values) => [['SET', key, bytesIn(values, 'Value'), 'KEEPTTL']],
+      parts: [{ value: bytes, condition: { value: jsonOf(bytes) }, read: () => partAt(seen, 0) }],
       done: 'The value is saved.',
+    });
+  const append = (): void =>
+    offer(seen, {
+      title: 'Append to the value',
+      body: <BytesField name="Value" />,
+      verb: 'Append',
+      calls: (values) => [['APPEND', key, bytesIn(values, 'Value')]],
+      done: 'The value is extended.',
     });
   return (
     <>
@@ -58,40 +73,29 @@ export function StringView({ facts, offer }: { facts: KeyFacts; offer: Offer }):
             Download
           </button>
         )}
-        {whole && (
+        {mayChange(facts, 'append') && <button onClick={append}>Append</button>}
+        {whole && mayChange(facts, 'set') && (
           <button class="primary" onClick={edit}>
             Edit
           </button>
         )}
       </div>
       <Problem error={error ?? loaded.error} />
-      {!whole && (
+      {!whole && from < end && (
         <p class="muted">
           Bytes {count(from)} to {count(end)}. The value is too long to be edited here.
         </p>
       )}
-      <pre class={`data value ${form.toLowerCase()}`} role="group" aria-label="Content" tabIndex={0}>
-        {form === 'Hex' ? hexDump(bytes, from) : shown(readable, Infinity, true)}
-      </pre>
-      {pager(end < length ? end : null)}
+      {form === 'Hex' ? (
+        <pre class="data value hex" role="group" aria-label="Content" tabIndex={0}>
+          {hexDump(bytes, from)}
+        </pre>
+      ) : (
+        <Value name="Content" bytes={readable} />
+      )}
+      {pager(end < length ? end : null, from === wanted && fetched === '')}
     </>
   );
-}
-
-/** Indents JSON token by token: parsing and printing it would round long numbers. `null` for other text. */
-export function indented(text: string): string | null {
-  try {
-    if (typeof JSON.parse(text) !== 'object') return null;
-  } catch {
-    return null;
-  }
-  let depth = 0;
-  const line = (step: number): string => `\n${'  '.repeat(Math.min(INDENT_MAX, (depth += step)))}`;
-  return text.replaceAll(/"(?:\\.|[^"\\])*"|\{\}|\[\]|[{}[\],:]|\s+/g, (token) => {
-    if (token === '{' || token === '[') return token + line(1);
-    if (token === '}' || token === ']') return line(-1) + token;
-    return token === ',' ? token + line(0) : token === ':' ? ': ' : token.trim();
-  });
 }
 
 function hexDump(bytes: string, offset: number): string {

@@ -44,8 +44,8 @@ interface Props {
   readonly open: string | null;
   readonly setOpen: (key: string) => void;
   readonly linkTo: (key: string) => string;
-  /** Offers to delete the matching keys that have this prefix. */
-  readonly remove: (prefix: string) => void;
+  /** Offers to delete the matching keys that have this prefix; `null` if the user may not. */
+  readonly remove: ((prefix: string) => void) | null;
 }
 
 export function KeyTree(props: Props): VNode {
@@ -108,7 +108,12 @@ export function KeyTree(props: Props): VNode {
       ...lines,
       <tr key={`p${name}`}>
         <td colSpan={COLUMNS.length}>
-          <Pager page={trail.length + 1} previous={() => show(name, trail.slice(0, -1))} next={next} />
+          <Pager
+            page={trail.length + 1}
+            previous={() => show(name, trail.slice(0, -1))}
+            next={next}
+            isEmpty={complete?.length === 0}
+          />
         </td>
       </tr>,
     ];
@@ -125,7 +130,7 @@ export function KeyTree(props: Props): VNode {
           {loaded.data ? counted(matched, isFiltered ? 'matching key' : 'key') : isScanning && 'Scanning…'}
         </p>
         {isScanning && <progress aria-label="Scan" value={(partial?.done ?? 0) % 1} />}
-        {loaded.data && matched > 0 && (
+        {loaded.data && matched > 0 && remove && (
           <button class="link danger" onClick={() => remove(scope.prefix)}>
             {isFiltered ? 'Delete matching keys' : 'Delete all keys'}
           </button>
@@ -196,6 +201,7 @@ function Folder(
   props: Placed & Pick<Props, 'remove'> & { row: FolderRow; isOpen: boolean; toggle: () => void },
 ): VNode {
   const { name, count } = props.row;
+  const { remove } = props;
   return (
     <tr class="folder" style={indented(props.depth)}>
       <td colSpan={COLUMNS.length}>
@@ -204,13 +210,11 @@ function Folder(
             <KeyName name={name} folder={props.parent} />
           </button>
           <small>{counted(count, 'key')}</small>
-          <button
-            class="link danger"
-            aria-label={`Delete ${shownKey(name)}`}
-            onClick={() => props.remove(name)}
-          >
-            Delete
-          </button>
+          {remove && (
+            <button class="link danger" aria-label={`Delete ${shownKey(name)}`} onClick={() => remove(name)}>
+              Delete
+            </button>
+          )}
         </div>
       </td>
     </tr>
@@ -219,7 +223,8 @@ function Folder(
 
 function Key(props: Placed & Props & { row: KeyRow; choose: () => void }): VNode {
   const { name, bucket, type, ttlMs, isLeased, size: bytes } = props.row;
-  const ttl = ttlMs === null ? (isLeased ? 'by lease' : null) : duration(ttlMs);
+  // A lease may end at any time before the TTL.
+  const ttl = isLeased ? 'by lease' : ttlMs === null ? null : duration(ttlMs);
   const label = <KeyName name={name} folder={props.parent} />;
   return (
     <tr aria-current={bucket === null && name === props.open} style={indented(props.depth)}>

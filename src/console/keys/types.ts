@@ -1,23 +1,21 @@
 /** How each type of value is read and changed. All strings are byte strings. */
+import type { OfferedCommand } from '../../server/console/views.ts';
 import { command } from '../base/api.ts';
-import { bytesOf, type JsonBytes } from '../base/bytes.ts';
+import { bytesOf, type JsonBytes, jsonOf } from '../base/bytes.ts';
 import { preciseTime } from '../base/format.ts';
-import type { DialogOptions, FormValues } from '../parts/dialog.tsx';
+import { exactJson } from '../base/json-text.ts';
+import type { DialogOptions } from '../parts/dialog.tsx';
+import { removalAt } from './lists.ts';
+import type { Call, Change, Place, SeenKey, SeenPart } from './store.ts';
 
 const TIME_MS_MIN = Date.UTC(2000, 0);
 
-export type Call = readonly string[];
 /** The cells of one element. An entry of a stream has its id, and then each field and value. */
 export type Row = readonly string[];
 
-export interface SeenKey {
-  readonly database: number;
-  readonly key: string;
+export interface KeyFacts extends SeenKey {
   /** Read before anything else that is shown. 0 if the key is missing; `null` if the user may not ask. */
   readonly version: number | null;
-}
-
-export interface KeyFacts extends SeenKey {
   readonly type: string;
   /** The number of elements, or for a string the number of bytes. */
   readonly length: number;
@@ -26,18 +24,17 @@ export interface KeyFacts extends SeenKey {
   readonly bytes: number | null;
   /** `null` if the key has none, or the user may not ask. */
   readonly lease: number | null;
+  /** What the user may not run on the key. */
+  readonly denied: readonly OfferedCommand[];
 }
 
-export interface Change extends Omit<DialogOptions, 'act'> {
-  readonly calls: (values: FormValues) => readonly Call[];
+export interface OfferedChange extends Change, Omit<DialogOptions, 'act'> {
   /** The message after a success. */
   readonly done: string;
-  /** The error if the first command replies 0. */
-  readonly ifZero?: string;
 }
 
 /** Opens the dialog for a change. `seen`: the facts with which the data on the screen was loaded. */
-export type Offer = (seen: SeenKey, change: Change) => void;
+export type Offer = (seen: SeenKey, change: OfferedChange) => void;
 
 export interface Page {
   readonly rows: readonly Row[];
@@ -45,14 +42,16 @@ export interface Page {
 }
 
 export interface ValueType {
-  /** The command that counts the elements. */
-  readonly length: string;
+  /** The command of `add`. */
+  readonly adds: OfferedCommand;
   /** The names of the form fields for a new element. `add` returns the command that adds it. */
   readonly fields: readonly string[];
   readonly add: (key: string, fields: Row) => Call;
 }
 
 export interface CollectionType extends ValueType {
+  /** The command that counts the elements. */
+  readonly length: string;
   readonly columns: readonly string[];
   /** Labels for the default order of the elements and its reverse, if the type can be read in both. */
   readonly orders?: readonly [string, string];
@@ -64,9 +63,16 @@ export interface CollectionType extends ValueType {
   readonly find: (key: string, text: string, count: number) => Promise<readonly Row[]>;
   /** Returns a remark to show below the first cell of a row. */
   readonly remark?: (name: string) => string;
+  /** The commands of `remove`. */
+  readonly removes: readonly OfferedCommand[];
   readonly remove: (key: string, name: string) => readonly Call[];
-  /** For types whose second column is editable: writes that cell, identified by the first column. */
-  readonly write?: (key: string, name: string, value: string) => Call;
+  /** For types whose second column is editable. The first column is the `name` of that cell. */
+  readonly cell?: {
+    /** The command of `write`. */
+    readonly writes: OfferedCommand;
+    readonly write: (key: string, name: string, value: string) => Call;
+    readonly seen: (place: Place, name: string, value: string) => SeenPart;
+  };
 }
 
 export const DOCUMENT = 'ReJSON-RL';
@@ -90,12 +96,6 @@ export function typeName(type: string): string {
   return Object.hasOwn(TYPE_NAMES, type) ? (TYPE_NAMES[type] ?? type) : type;
 }
 
-export const STRING: ValueType = {
-  length: 'STRLEN',
-  fields: ['Value'],
-  add: (key, fields) => ['SET', key, ...fields],
-};
-
 export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
   hash: {
     length: 'HLEN',
@@ -103,8 +103,14 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     fields: ['Field', 'Value'],
     page: scanned('HSCAN', 2),
     add: (key, fields) => ['HSETNX', key, ...fields],
+    adds: 'hsetnx',
+    removes: ['hdel'],
     remove: (key, field) => [['HDEL', key, field]],
-    write: (key, ...pair) => ['HSETEX', key, 'KEEPTTL', 'FIELDS', '1', ...pair],
+    cell: {
+      writes: 'hsetex',
+      write: (key, ...pair) => ['HSETEX', key, 'KEEPTTL', 'FIELDS', '1', ...pair],
+      seen: seenCell('HGET', 'field'),
+    },
     foundBy: 'field',
     find: (key, field) => rowAt('HGET', key, field),
   },
@@ -122,15 +128,10 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
       );
     },
     add: (key, fields) => ['RPUSH', key, ...fields],
-    remove(key, index) {
-      // No command removes a list element by index, so overwrite it with a unique marker and remove that.
-      const mark = `removed:${crypto.getRandomValues(new Uint32Array(4)).join('-')}`;
-      return [
-        ['LSET', key, index, mark],
-        ['LREM', key, '1', mark],
-      ];
-    },
-    write: (...args) => ['LSET', ...args],
+    adds: 'rpush',
+    removes: ['lset', 'lrem'],
+    remove: removalAt,
+    cell: { writes: 'lset', write: (...args) => ['LSET', ...args], seen: seenCell('LINDEX', 'index') },
     foundBy: 'index or value',
     async find(key, text, count) {
       const atIndex = /^(0|[1-9]\d{0,14})$/.test(text) ? await rowAt('LINDEX', key, text) : [];
@@ -144,6 +145,8 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     fields: ['Member'],
     page: scanned('SSCAN', 1),
     add: (key, fields) => ['SADD', key, ...fields],
+    adds: 'sadd',
+    removes: ['srem'],
     remove: (key, member) => [['SREM', key, member]],
     foundBy: 'member',
     find: async (key, member) => ((await command(['SISMEMBER', key, member])) === 1 ? [[member]] : []),
@@ -170,8 +173,14 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
       );
     },
     add: (key, fields) => ['ZADD', key, 'NX', ...fields.toReversed()],
+    adds: 'zadd',
+    removes: ['zrem'],
     remove: (key, member) => [['ZREM', key, member]],
-    write: (key, member, score) => ['ZADD', key, score, member],
+    cell: {
+      writes: 'zadd',
+      write: (key, member, score) => ['ZADD', key, score, member],
+      seen: seenCell('ZSCORE', 'member'),
+    },
     foundBy: 'member',
     find: (key, member) => rowAt('ZSCORE', key, member),
   },
@@ -189,12 +198,34 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
       return pageOf(rows, count, rows[count]?.[0] ?? '');
     },
     add: (key, fields) => ['XADD', key, '*', ...fields],
+    adds: 'xadd',
+    removes: ['xdel'],
     remove: (key, id) => [['XDEL', key, id]],
     foundBy: 'ID',
     find: async (key, id, count) =>
       /^\d+(-\d+)?$/.test(id) ? entriesOf(['XRANGE', key, id, id], count + 1) : [],
   },
 };
+
+/** The types that the console can create. */
+export const NEW_TYPES: Readonly<Record<string, ValueType>> = {
+  string: { adds: 'set', fields: ['Value'], add: (key, fields) => ['SET', key, ...fields] },
+  ...COLLECTIONS,
+  [DOCUMENT]: {
+    adds: 'json.set',
+    fields: ['Value'],
+    add: (key, [json = '']) => ['JSON.SET', key, '$', exactJson(json)],
+  },
+};
+
+/** `by`: the field of a condition that names the element. */
+function seenCell(read: string, by: string): NonNullable<CollectionType['cell']>['seen'] {
+  return ({ database, key }, name, value) => ({
+    value,
+    condition: { [by]: by === 'index' ? Number(name) : jsonOf(name), value: jsonOf(value) },
+    read: async () => (await rowAt(read, key, name, database))[0]?.[1] ?? null,
+  });
+}
 
 /** Returns the time in an entry's id; empty for small ids, which applications use as plain counters. */
 export function timeOfStreamId(id: string): string {
@@ -211,8 +242,8 @@ function pageOf(rows: readonly Row[], count: number, next: string): Page {
   return { rows: rows.slice(0, count), next: rows.length > count ? next : null };
 }
 
-async function rowAt(read: string, key: string, name: string): Promise<Row[]> {
-  const value = await command([read, key, name]);
+async function rowAt(read: string, key: string, name: string, database?: number): Promise<Row[]> {
+  const value = await command([read, key, name], database);
   return value === null ? [] : [[name, cellOf(value)]];
 }
 

@@ -1,8 +1,11 @@
 /** Finds leases, and revokes one. */
 import type { VNode } from 'preact';
-import { ApiError, command } from '../base/api.ts';
+import type { Session } from '../../server/console/views.ts';
+import { command } from '../base/api.ts';
 import { bytesOf, type JsonBytes, shown, shownKey } from '../base/bytes.ts';
+import { hasCode } from '../base/errors.ts';
 import { counted } from '../base/format.ts';
+import { may } from '../base/permissions.ts';
 import { useLoad } from '../base/use-load.ts';
 import type { LockInfo } from '../keys/lock-view.tsx';
 import type { DialogOptions } from '../parts/dialog.tsx';
@@ -30,15 +33,20 @@ export async function findLease(id: string): Promise<Lease[]> {
   try {
     return [await command<Lease>(['KVORUM.LEASE', 'INFO', id])];
   } catch (error) {
-    if (!(error instanceof ApiError && error.code === 'NOLEASE')) throw error;
+    if (!hasCode(error, 'NOLEASE')) throw error;
   }
   return (await leasesAfter(Number(id) - 1, 1)).filter((lease) => lease.id === Number(id));
+}
+
+/** `owner` is `null` if it is not known. */
+export function mayRevoke(session: Session, owner: string | null): boolean {
+  return may(session, 'kvorum.lease|kill') || (owner === session.user && may(session, 'kvorum.lease|revoke'));
 }
 
 /** Returns the dialog that revokes a lease. It names the lease's locks among those that are `listed`. */
 export function revocationOf(
   id: number,
-  user: string,
+  session: Session,
   listed: readonly ListedLock[],
   changed: () => void,
 ): DialogOptions {
@@ -47,11 +55,13 @@ export function revocationOf(
     body: <Consequences id={id} listed={listed} />,
     verb: 'Revoke',
     danger: true,
-    async act() {
-      const [lease] = await findLease(`${id}`);
-      const verb = lease && bytesOf(lease.owner) === user ? 'REVOKE' : 'KILL';
-      const ended = lease && (await command(['KVORUM.LEASE', verb, `${id}`]).finally(changed));
-      return ended === 1 ? 'The lease is revoked.' : 'The lease had ended already.';
+    async act(_values, once) {
+      // Only KILL is audited: REVOKE is how every client ends its own leases.
+      const body = ['KVORUM.LEASE', may(session, 'kvorum.lease|kill') ? 'KILL' : 'REVOKE', `${id}`];
+      const { result } = await once
+        .send<{ result: number }>(() => ({ path: 'v1/command', body, database: 0 }))
+        .finally(changed);
+      return result === 1 ? 'The lease is revoked.' : 'The lease had ended already.';
     },
   };
 }

@@ -2,8 +2,9 @@
 import type { VNode } from 'preact';
 import { useContext, useEffect, useRef, useState } from 'preact/hooks';
 import type { Coverage, Session } from '../../server/console/views.ts';
-import { ApiError, ask, command } from '../base/api.ts';
+import { ask, command } from '../base/api.ts';
 import { bytesOf, percentEncoded, shown } from '../base/bytes.ts';
+import { hasCode } from '../base/errors.ts';
 import { count, duration } from '../base/format.ts';
 import { changeParams, linkTo, type Params } from '../base/route.ts';
 import { type Loaded, useLoad } from '../base/use-load.ts';
@@ -11,7 +12,7 @@ import { KeyLink } from '../keys/key-name.tsx';
 import { type Claim, LeaseLink, type LockInfo } from '../keys/lock-view.tsx';
 import { Confirm } from '../parts/dialog.tsx';
 import { Bar, Empty, Gaps, Pending, Search, Table, usePages } from '../parts/widgets.tsx';
-import { findLease, type Lease, leasesAfter, type ListedLock, revocationOf } from './lease.tsx';
+import { findLease, type Lease, leasesAfter, type ListedLock, mayRevoke, revocationOf } from './lease.tsx';
 
 const PAGE_ROWS = 25;
 /** Holders, and waiters, that the row of a lock shows. */
@@ -26,18 +27,17 @@ interface LockList extends Coverage {
   readonly more: boolean;
 }
 
-/** Opens the dialog for a lease. */
-type Revoke = (id: number) => void;
+/** Opens the dialog for a lease; `null` if the user may not revoke it. */
+type Revoke = ((id: number) => void) | null;
 
 export function LocksPage({ session, params }: { session: Session; params: Params }): VNode {
   const { prefix = '', lease = '' } = params;
   const confirm = useContext(Confirm);
   const [revoked, setRevoked] = useState(0);
   const locks = useLoad(() => listLocks(prefix), [prefix, revoked], 'live');
-  const revoke: Revoke = (id) =>
-    confirm(
-      revocationOf(id, session.user, locks.data?.items ?? [], () => setRevoked((before) => before + 1)),
-    );
+  const revoke = (id: number): void =>
+    confirm(revocationOf(id, session, locks.data?.items ?? [], () => setRevoked((before) => before + 1)));
+  const revokeOf = (owner: string | null): Revoke => (mayRevoke(session, owner) ? revoke : null);
   const search = (param: string) => (text: string) =>
     changeParams('locks', { [param]: text || undefined }, 'replace');
   return (
@@ -53,7 +53,7 @@ export function LocksPage({ session, params }: { session: Session; params: Param
             search={search('prefix')}
           />
         </div>
-        <Locks loaded={locks} revoke={revoke} />
+        <Locks loaded={locks} revoke={revokeOf(null)} />
       </section>
       <section class="card stack" aria-label="Leases">
         <div class="row">
@@ -66,7 +66,7 @@ export function LocksPage({ session, params }: { session: Session; params: Param
             search={search('lease')}
           />
         </div>
-        <Leases key={lease} id={lease.trim()} revoked={revoked} revoke={revoke} />
+        <Leases key={lease} id={lease.trim()} revoked={revoked} revokeOf={revokeOf} />
       </section>
     </>
   );
@@ -157,15 +157,24 @@ function Claims({
 }
 
 /** `revoked` counts the user's attempts to revoke a lease. */
-function Leases({ id, revoked, revoke }: { id: string; revoked: number; revoke: Revoke }): VNode {
+function Leases({
+  id,
+  revoked,
+  revokeOf,
+}: {
+  id: string;
+  revoked: number;
+  revokeOf: (owner: string) => Revoke;
+}): VNode {
   const [after, pager] = usePages(0);
   const loaded = useLoad(
     () => (id === '' ? leasesAfter(after, PAGE_ROWS + 1) : findLease(id)),
     [after, revoked],
     'live',
   );
-  const isDenied = loaded.error instanceof ApiError && loaded.error.code === 'NOPERM';
+  const isDenied = hasCode(loaded.error, 'NOPERM');
   const leases = loaded.data;
+  const isEmpty = loaded.isCurrent && leases?.length === 0;
   const end = useRef<HTMLDivElement>(null);
   // A link to a lease leads here, below the locks.
   useEffect(() => {
@@ -180,7 +189,7 @@ function Leases({ id, revoked, revoke }: { id: string; revoked: number; revoke: 
           Without this permission you can only look up your own leases by ID, until they end.
         </p>
       )}
-      {leases?.length === 0 && (
+      {isEmpty && after === 0 && (
         <Empty of={loaded}>
           {id === '' ? 'There are no leases.' : 'This lease has ended, or never existed.'}
         </Empty>
@@ -192,11 +201,11 @@ function Leases({ id, revoked, revoke }: { id: string; revoked: number; revoke: 
           columns={['Lease', 'Owner', 'Remaining', 'Keys', 'Locks', 'Actions']}
         >
           {leases.slice(0, PAGE_ROWS).map((lease) => (
-            <LeaseRow key={lease.id} lease={lease} revoke={revoke} />
+            <LeaseRow key={lease.id} lease={lease} revoke={revokeOf(bytesOf(lease.owner))} />
           ))}
         </Table>
       )}
-      <div ref={end}>{pager(last?.id ?? null)}</div>
+      <div ref={end}>{pager(last?.id ?? null, isEmpty)}</div>
     </>
   );
 }
@@ -216,9 +225,11 @@ function LeaseRow({ lease, revoke }: { lease: Lease; revoke: Revoke }): VNode {
       <td data-label="Keys">{linked(keys, undefined)}</td>
       <td data-label="Locks">{linked(locks, 'lock')}</td>
       <td>
-        <button class="link danger" aria-label={`Revoke ${id}`} onClick={() => revoke(id)}>
-          Revoke
-        </button>
+        {revoke && (
+          <button class="link danger" aria-label={`Revoke ${id}`} onClick={() => revoke(id)}>
+            Revoke
+          </button>
+        )}
       </td>
     </tr>
   );

@@ -1,16 +1,31 @@
 /**
- * The dialog that confirms every change, and the toast that reports the result. A dialog names what it
- * changes, and closes when the user goes to another URL.
+ * The dialog that confirms every change, and the toast that reports the result. The rules of all dialogs are
+ * here:
+ *
+ * - It names what it changes, and closes when the user goes to another URL.
+ * - If its fields are untouched, it changes nothing.
+ * - It drops a draft only after a question, and keeps it while its user signs in again.
+ * - After a write without a response, it can only repeat that write: see `once.ts`.
+ * - After a conflict, it shows what has changed, and overwrites that only on request.
  */
 import { type ComponentChildren, type Context, createContext, type VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { writeChannel } from '../base/api.ts';
+import { Once } from '../base/once.ts';
+import { Draft, useLeaving } from './draft.ts';
 import { keepFocus } from './focus.ts';
-import { Problem } from './widgets.tsx';
+import { Problem, Value } from './widgets.tsx';
 
 const NOTE_MS = 8000;
 
 /** Returns the text in the field of this name. */
 export type FormValues = (name: string) => string;
+
+/**
+ * Resolves to the message for the toast. If this rejects, the dialog stays open and shows the error. `closed`
+ * is aborted with the dialog.
+ */
+export type Act = (values: FormValues, once: Once, closed: AbortSignal) => Promise<string>;
 
 export interface DialogOptions {
   readonly title: string;
@@ -22,8 +37,20 @@ export interface DialogOptions {
   readonly danger?: boolean;
   /** Whether closing the dialog stops the action. */
   readonly stoppable?: boolean;
-  /** Resolves to the message for the toast. If this rejects, the dialog stays open and shows the error. */
-  readonly act: (values: FormValues) => Promise<string>;
+  readonly act: Act;
+}
+
+/** Another client has changed what the user saw. */
+export class Conflict extends Error {
+  /** The bytes that are stored now, if the conflict is about a value. */
+  readonly current: string | null;
+  readonly anyway: Act;
+
+  constructor(message: string, current: string | null, anyway: Act) {
+    super(message);
+    this.current = current;
+    this.anyway = anyway;
+  }
 }
 
 /** Opens a dialog. */
@@ -31,92 +58,200 @@ export const Confirm: Context<(options: DialogOptions) => void> = createContext(
   (_options: DialogOptions) => {},
 );
 
-export function Dialogs({ children }: { children: ComponentChildren }): VNode {
-  const [options, setOptions] = useState<DialogOptions | null>(null);
+/** `user` is `null` while nobody is signed in. */
+export function Dialogs({ user, children }: { user: string | null; children: ComponentChildren }): VNode {
+  const [open, setOpen] = useState<{ options: DialogOptions; owner: string | null } | null>(null);
   const [note, setNote] = useState('');
   useEffect(() => {
     const timer = setTimeout(() => setNote(''), NOTE_MS);
     return () => clearTimeout(timer);
   }, [note]);
+  useEffect(() => setNote(''), [user]);
   useEffect(keepFocus, []);
+  const isForeign = open !== null && user !== null && user !== open.owner;
+  useLayoutEffect(() => {
+    if (isForeign) setOpen(null);
+  }, [isForeign]);
   return (
-    <Confirm.Provider value={setOptions}>
+    <Confirm.Provider value={(options) => setOpen({ options, owner: user })}>
       {children}
-      {options !== null && <Dialog options={options} done={setNote} closed={() => setOptions(null)} />}
-      <div role="status">{note !== '' && <p class="toast">{note}</p>}</div>
+      {open !== null && !isForeign && (
+        <Dialog
+          key={open}
+          options={open.options}
+          isHidden={user === null}
+          done={setNote}
+          closed={() => setOpen(null)}
+        />
+      )}
+      <div role="status">
+        {open !== null && user === null ? (
+          <p class="toast">Sign in as the same user to continue your unsaved change. Otherwise it is lost.</p>
+        ) : (
+          note !== '' && <p class="toast">{note}</p>
+        )}
+      </div>
     </Confirm.Provider>
   );
 }
 
-function Dialog({
-  options,
-  done,
-  closed,
-}: {
+function Dialog(props: {
   options: DialogOptions;
+  isHidden: boolean;
   done: (note: string) => void;
   closed: () => void;
 }): VNode {
+  const { options, isHidden, done } = props;
   const dialog = useRef<HTMLDialogElement>(null);
+  const form = useRef<HTMLFormElement>(null);
+  const draft = useRef<Draft>(null);
+  const [{ once, closing }] = useState(() => ({
+    once: new Once(writeChannel),
+    closing: new AbortController(),
+  }));
+  /** The latest attempt. */
+  const attempt = useRef<() => Promise<string>>(null);
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<Error>();
-  useLayoutEffect(() => dialog.current?.showModal(), []);
+  /** Set while the user is asked about the draft. `afterwards` follows if it is discarded. */
+  const [question, setQuestion] = useState<{ afterwards?: () => void } | null>(null);
+
+  const hasDraft = (): boolean => draft.current?.isChanged === true;
   // Do not wait for the `close` event: it fires later, when the next dialog may already be open.
   const close = (): void => {
-    if (dialog.current === null) return;
-    dialog.current.close();
-    closed();
+    if (closing.signal.aborted) return;
+    closing.abort();
+    dialog.current?.close();
+    props.closed();
+  };
+  const cancel = (): void => {
+    if (hasDraft()) setQuestion((asked) => (asked === null ? {} : null));
+    else close();
   };
   useLayoutEffect(() => {
-    // The page's own events, such as that of a delayed search, are not trusted.
-    const left = ({ isTrusted }: Event): void => (isTrusted ? close() : undefined);
-    addEventListener('hashchange', left);
-    return () => removeEventListener('hashchange', left);
+    draft.current = form.current && new Draft(form.current);
+    // A browser lets a page refuse only some requests to close a dialog, but it can always take the key.
+    const onKeyDown = (event: KeyboardEvent): void => {
+      if (event.key !== 'Escape' || event.isComposing || dialog.current?.open !== true) return;
+      event.preventDefault();
+      cancel();
+    };
+    addEventListener('keydown', onKeyDown, { signal: closing.signal });
+    return () => closing.abort();
   }, []);
-  const submit = async (values: FormValues): Promise<void> => {
-    if (busy) return;
+  useLayoutEffect(() => {
+    if (!isHidden) dialog.current?.showModal();
+    else if (hasDraft()) dialog.current?.close();
+    else close();
+  }, [isHidden]);
+  useLeaving(hasDraft, close, (afterwards) => setQuestion({ afterwards }));
+
+  const submit = async (act: Act): Promise<void> => {
+    if (busy || form.current?.reportValidity() !== true) return;
+    if (draft.current?.isUntouched === true) {
+      done('Nothing was entered, so nothing is changed.');
+      return close();
+    }
+    const values = valuesOf(form.current);
+    if (attempt.current === null || !once.isUndecided)
+      attempt.current = () => act(values, once, closing.signal);
     setBusy(true);
     setError(undefined);
+    setQuestion(null);
     try {
-      done(await options.act(values));
+      done(await attempt.current());
       close();
     } catch (failure) {
-      if (dialog.current === null) done(`Failed: ${(failure as Error).message}`);
+      if (closing.signal.aborted) done(`Failed: ${(failure as Error).message}`);
       setError(failure as Error);
       setBusy(false);
     }
   };
+  /** The browser has closed the dialog, as for the Back button of a phone. */
+  const onClose = (): void => {
+    if (closing.signal.aborted || isHidden || dialog.current?.open !== false) return;
+    dialog.current.showModal();
+    cancel();
+  };
   return (
-    <dialog ref={dialog} class="card" aria-labelledby="dialog-title" onCancel={close}>
+    <dialog ref={dialog} class="card" aria-labelledby="dialog-title" onClose={onClose}>
       <form
+        ref={form}
         class="stack"
         onKeyDown={({ key, ctrlKey, metaKey, currentTarget }) =>
           key === 'Enter' && (ctrlKey || metaKey) && currentTarget.requestSubmit()
         }
-        onSubmit={(event) => void submit(formValuesOf(event))}
+        // What is typed now would not be sent.
+        onBeforeInput={(event) => busy && event.preventDefault()}
+        onSubmit={(event) => {
+          event.preventDefault();
+          void submit(options.act);
+        }}
       >
         <hgroup id="dialog-title">
           <h2>{options.title}</h2>
           {options.subject && <p>{options.subject}</p>}
         </hgroup>
-        {options.body}
-        <Problem error={error} />
-        <div class="row end">
-          <button type="button" onClick={close}>
-            {busy ? (options.stoppable ? 'Stop' : 'Hide') : 'Cancel'}
-          </button>
-          <button class={options.danger ? 'primary danger' : 'primary'} aria-disabled={busy}>
-            {busy ? 'Working…' : options.verb}
-          </button>
-        </div>
+        <fieldset class="stack" disabled={once.isUndecided}>
+          {options.body}
+        </fieldset>
+        <Problem error={error}>{once.isUndecided && 'Retry finds out, and does not apply it twice.'}</Problem>
+        {error instanceof Conflict && error.current !== null && (
+          <div>
+            <h3>Stored now</h3>
+            <Value name="Stored now" bytes={error.current} />
+          </div>
+        )}
+        {question !== null ? (
+          <Question
+            keep={() => {
+              setQuestion(null);
+              form.current?.querySelector<HTMLElement>('textarea, input:not([type=hidden])')?.focus();
+            }}
+            discard={() => {
+              close();
+              question.afterwards?.();
+            }}
+          />
+        ) : (
+          <div class="row end">
+            <button type="button" onClick={cancel}>
+              {busy ? (options.stoppable ? 'Stop' : 'Hide') : 'Cancel'}
+            </button>
+            {error instanceof Conflict && (
+              <button key="anyway" type="button" class="danger" onClick={() => void submit(error.anyway)}>
+                {options.verb} anyway
+              </button>
+            )}
+            <button key="submit" class={options.danger ? 'primary danger' : 'primary'} aria-disabled={busy}>
+              {busy ? 'Working…' : once.isUndecided ? 'Retry' : options.verb}
+            </button>
+          </div>
+        )}
       </form>
     </dialog>
   );
 }
 
-/** Prevents the default submission of a form, and returns its values. */
-export function formValuesOf(event: Event): FormValues {
-  event.preventDefault();
-  const data = new FormData(event.currentTarget as HTMLFormElement);
+function Question({ keep, discard }: { keep: () => void; discard: () => void }): VNode {
+  const safe = useRef<HTMLButtonElement>(null);
+  useLayoutEffect(() => safe.current?.focus(), []);
+  return (
+    <div class="row end">
+      <strong class="grow" role="alert">
+        Discard what you have entered?
+      </strong>
+      <button type="button" class="danger" onClick={discard}>
+        Discard
+      </button>
+      <button type="button" class="primary" ref={safe} onClick={keep}>
+        Keep editing
+      </button>
+    </div>
+  );
+}
+
+export function valuesOf(form: HTMLFormElement): FormValues {
+  const data = new FormData(form);
   return (name) => (data.get(name) as string | null) ?? '';
 }

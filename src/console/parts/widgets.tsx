@@ -1,15 +1,16 @@
 /** Small parts that several pages share. */
 import type { ComponentChildren, VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { Coverage } from '../../server/console/views.ts';
-import { ApiError } from '../base/api.ts';
-import { parsed, shown, visible } from '../base/bytes.ts';
-import { count, localTime } from '../base/format.ts';
+import { bytesOf, hasEscapes, parsed, partsOf, shown, textOf, visible } from '../base/bytes.ts';
+import { hasCode } from '../base/errors.ts';
+import { count, duration, localTime } from '../base/format.ts';
 import { isRefusal, type Loaded, OutOfDate } from '../base/use-load.ts';
 
 const MESSAGE_CHARS_MAX = 1000;
 /** Debounce delay between typing and searching. */
 const TYPING_MS = 250;
+const TICK_MS = 1000;
 
 export function Problem({
   error,
@@ -19,7 +20,7 @@ export function Problem({
   children?: ComponentChildren;
 }): VNode | null {
   if (error === undefined) return null;
-  const refused = error instanceof ApiError && error.code === 'NOPERM';
+  const refused = hasCode(error, 'NOPERM');
   return (
     <p class={error instanceof OutOfDate ? 'notice error stale' : 'notice error'} role="alert">
       {refused && <strong>Not allowed: </strong>}
@@ -69,6 +70,41 @@ export function Empty({
 }): VNode {
   const isCertain = error === undefined && !data?.missing?.length && !data?.hidden;
   return <p class="empty">{isCertain ? children : 'Nothing to show, but the list may be incomplete.'}</p>;
+}
+
+/** Says that a list shows only the `first` of its `total` items, if so. */
+export function Cut({ first, total }: { first: number; total: number }): VNode | null {
+  return total > first ? <p class="muted">Only the first {count(first)} are shown.</p> : null;
+}
+
+/** Shows text in the notation of `bytes.ts`. Escapes are marked, so the user's own backslashes need none. */
+export function Escaped({ text }: { text: string }): VNode {
+  return <>{partsOf(text).map((part, at) => (at % 2 === 0 ? part : <mark>{part}</mark>))}</>;
+}
+
+/** A box with a value of any number of lines. */
+export function Value({ name, bytes }: { name: string; bytes: string }): VNode {
+  const text = useMemo(() => <Escaped text={shown(bytes, Infinity, true)} />, [bytes]);
+  return (
+    <pre class="data value" role="group" aria-label={name} tabIndex={0}>
+      {text}
+    </pre>
+  );
+}
+
+/** Returns the time, and renders the component again every second. */
+export function useNow(): number {
+  const [, redraw] = useState({});
+  useEffect(() => {
+    const timer = setInterval(() => redraw({}), TICK_MS);
+    return () => clearInterval(timer);
+  }, []);
+  return Date.now();
+}
+
+/** Shows the time that is left until `end`, in ms since 1970. */
+export function Countdown({ end }: { end: number }): VNode {
+  return <>in {duration(Math.max(0, end - useNow()))}</>;
 }
 
 /** A bar that visualizes the number next to it. */
@@ -136,7 +172,7 @@ export function Choice<Value extends string>(props: {
   );
 }
 
-/** A search field. `value` and the argument of `search` are byte strings. */
+/** A search field. `value` and the argument of `search` are byte strings. Escapes count only on request. */
 export function Search(props: {
   name: string;
   placeholder: string;
@@ -145,32 +181,54 @@ export function Search(props: {
   search: (value: string) => void;
 }): VNode {
   const { value } = props;
+  const bytesIn = ({ text, escapes }: SearchText): string => (escapes ? parsed(text) : bytesOf(text));
   /** `null` unless the user has typed something that is not searched for yet. */
-  const [typed, setTyped] = useState<string | null>(null);
-  /** Stays in the field, although the same bytes may be shown differently. */
-  const [searched, setSearched] = useState('');
+  const [typed, setTyped] = useState<SearchText | null>(null);
+  /** Stays in the field, although the same bytes may be written differently. */
+  const [searched, setSearched] = useState(searchTextOf(''));
   useEffect(() => {
     if (typed === null) return undefined;
     const timer = setTimeout(() => {
-      props.search(parsed(typed));
+      props.search(bytesIn(typed));
       setSearched(typed);
       setTyped(null);
     }, TYPING_MS);
     return () => clearTimeout(timer);
   }, [typed]);
+  const { text, escapes } = typed ?? (bytesIn(searched) === value ? searched : searchTextOf(value));
   return (
-    <input
-      class="grow"
-      type="search"
-      aria-label={props.name}
-      placeholder={props.placeholder}
-      maxLength={props.maxLength}
-      autocapitalize="off"
-      spellcheck={false}
-      value={typed ?? (parsed(searched) === value ? searched : shown(value, Infinity))}
-      onInput={({ currentTarget }) => setTyped(currentTarget.value)}
-    />
+    <>
+      <input
+        class="grow"
+        type="search"
+        aria-label={props.name}
+        placeholder={props.placeholder}
+        maxLength={props.maxLength}
+        autocapitalize="off"
+        spellcheck={false}
+        value={text}
+        onInput={({ currentTarget }) => setTyped({ text: currentTarget.value, escapes })}
+      />
+      {(escapes || hasEscapes(text)) && (
+        <label class="inline" title="Read each \xHH as one byte">
+          <input type="checkbox" checked={escapes} onChange={() => setTyped({ text, escapes: !escapes })} />
+          Escapes
+        </label>
+      )}
+    </>
   );
+}
+
+interface SearchText {
+  readonly text: string;
+  readonly escapes: boolean;
+}
+
+function searchTextOf(bytes: string): SearchText {
+  const text = textOf(bytes);
+  return text !== null && visible(text) === text
+    ? { text, escapes: false }
+    : { text: shown(bytes, Infinity), escapes: true };
 }
 
 /** `options` maps each value to its label. */
@@ -196,8 +254,14 @@ export function Pager(props: {
   page: number;
   previous: () => void;
   next: (() => void) | null;
+  /** Whether this page has no items. If it is the last, the list has shrunk, and the pager goes back. */
+  isEmpty: boolean;
 }): VNode | null {
-  const { page, previous, next } = props;
+  const { page, previous, next, isEmpty } = props;
+  const isPastEnd = isEmpty && next === null && page > 1;
+  useEffect(() => {
+    if (isPastEnd) previous();
+  }, [isPastEnd, page]);
   // The buttons do not use the `disabled` attribute, because a button would then lose the keyboard focus when
   // the last page is reached.
   return page === 1 && next === null ? null : (
@@ -215,12 +279,13 @@ export function Pager(props: {
   );
 }
 
-/** Returns the cursor of the current page, and a function that draws the buttons for a `next` cursor. */
-export function usePages<Cursor>(first: Cursor): [Cursor, (next: Cursor | null) => VNode | null] {
+/** Returns the cursor of the current page, and a function that draws the {@link Pager}. */
+export function usePages<Cursor>(first: Cursor): [Cursor, (next: Cursor | null, isEmpty: boolean) => VNode] {
   const [trail, setTrail] = useState<readonly Cursor[]>([]);
   const cursor = trail.at(-1) ?? first;
-  const buttons = (next: Cursor | null): VNode => (
+  const buttons = (next: Cursor | null, isEmpty: boolean): VNode => (
     <Pager
+      isEmpty={isEmpty}
       page={trail.length + 1}
       previous={() => setTrail(trail.slice(0, -1))}
       next={next === null ? null : () => next !== cursor && setTrail([...trail, next])}

@@ -71,7 +71,7 @@ export const commandTable: CommandTable = new Map(
 export const catalogue: Catalogue = new Catalogue(new Set(commandTable.values()));
 
 /** Returns the command or subcommand that a request names; the container if no subcommand is known. */
-function named(args: readonly string[]): Command | undefined {
+export function named(args: readonly string[]): Command | undefined {
   const name = args[0] ?? '';
   const command = commandTable.get(name) ?? commandTable.get(name.toLowerCase());
   if (command?.kind !== 'local' || command.subcommands === undefined || args.length === 1) return command;

@@ -25,12 +25,18 @@ import { addNewcomerRoute } from './newcomer.ts';
 import { addViewRoutes, type Running } from './routes.ts';
 import { Timeline } from './timeline.ts';
 import { TrafficSampler } from './traffic.ts';
-import { CLIENT_ORDERS, type ClientOrder, type NodeReport, type Reports } from './views.ts';
+import {
+  CLIENT_ORDERS,
+  type ClientOrder,
+  type NodeReport,
+  type Reports,
+  SLOW_ORDERS,
+  SLOW_ROWS_MAX,
+} from './views.ts';
 
 /** Name of the RPC between nodes. Its body is the topic, and its arguments after spaces. */
 const CONSOLE_RPC = 'console';
 const TOPIC_BYTES_MAX = 256;
-const SLOW_ENTRIES_MAX = 128;
 
 export interface ConsoleOptions extends UserRouteOptions {
   readonly transport: Transport;
@@ -89,10 +95,7 @@ export class WebConsole {
     if (running === null) throw new HttpError(503, 'starting', 'this node is starting');
     if (topic === 'traffic') return [await running.traffic.ofNode()];
     if (topic === 'timeline') return this.timeline.events;
-    if (topic === 'slowlog')
-      return running.driver.activity.slowLog.entries
-        .filter(({ isForwarded }) => !isForwarded)
-        .slice(0, SLOW_ENTRIES_MAX);
+    if (topic === 'slowlog') return slowEntriesOf(running);
     const [, order = '', text = ''] = /^clients (\w+) (.*)$/s.exec(topic) ?? [];
     if (Object.hasOwn(CLIENT_ORDERS, order)) return [clientReport(running.port, order as ClientOrder, text)];
     if (topic.startsWith('disconnect ')) return [disconnect(running.port, Number(topic.split(' ')[1]))];
@@ -103,6 +106,15 @@ export class WebConsole {
     await disk.refresh();
     return stateOf(running, running.history, disk);
   }
+}
+
+/** Returns the first entries in each order, and one more, from which the page learns that its list is cut. */
+function slowEntriesOf({ driver }: Running): Reports['slowlog'] {
+  const entries = driver.activity.slowLog.entries.filter(({ isForwarded }) => !isForwarded);
+  const first = new Set(
+    Object.values(SLOW_ORDERS).flatMap((order) => entries.toSorted(order).slice(0, SLOW_ROWS_MAX + 1)),
+  );
+  return entries.filter((entry) => first.has(entry));
 }
 
 function stateOf(

@@ -3,7 +3,8 @@ import { Activity } from '../activity/activity.ts';
 import { commandTable } from '../commands/table.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { History, SAMPLE_MS, SAMPLES_MAX } from './history.ts';
-import { EVENTS_PER_KIND_MAX, TEXT_CHARS_MAX, Timeline } from './timeline.ts';
+import { TEXT_CHARS_MAX, Timeline } from './timeline.ts';
+import { EVENTS_PER_KIND_MAX } from './views.ts';
 
 function node() {
   let now = 0;

@@ -84,15 +84,17 @@ export async function deleteUnchanged(caller: Caller): Promise<Views['delete']> 
         conditions: [{ key, of: 'version', comparison: '=', operands: [String(version)] }],
         ifMet: [callOf(['del', key])],
         otherwise: [],
-        keys: [],
+        keys: [key],
       }),
     ),
   );
-  let [deleted, problem]: [number, string | null] = [0, null];
+  let [deleted, gone, problem]: [number, number, string | null] = [0, 0, null];
   for (const outcome of outcomes) {
-    if (outcome.status === 'fulfilled') deleted += outcome.value.results[0] === 1 ? 1 : 0;
-    else if (outcome.reason instanceof HttpError) problem ??= outcome.reason.message;
+    if (outcome.status === 'fulfilled') {
+      if (outcome.value.results[0] === 1) deleted += 1;
+      else if (outcome.value.versionsBefore[0] === 0) gone += 1;
+    } else if (outcome.reason instanceof HttpError) problem ??= outcome.reason.message;
     else throw outcome.reason;
   }
-  return { deleted, problem };
+  return { deleted, gone, problem };
 }

@@ -1,10 +1,8 @@
 /** The latest events of this node, taken from its log lines. */
 import { AUDIT_TOPIC, type LogRecord } from '../logging/log-text.ts';
-import type { TimelineEvent } from './views.ts';
+import { EVENTS_PER_KIND_MAX, type TimelineEvent } from './views.ts';
 import { LIMIT_TOPIC } from '../activity/limit-log.ts';
 
-/** Each kind has its own bound, so that a flood of rejections can't evict an election. */
-export const EVENTS_PER_KIND_MAX = 50;
 export const TEXT_CHARS_MAX = 1000;
 const [INFO, WARN] = [30, 40];
 

@@ -24,8 +24,13 @@ export interface Views {
   readonly tree: { readonly parts: readonly TreePart[] };
   readonly names: { readonly parts: readonly NamesPart[] };
   readonly memory: { readonly parts: readonly MemoryPart[] };
-  /** `problem`: why some of the keys may not have been deleted, other than that they have changed. */
-  readonly delete: { readonly deleted: number; readonly problem: string | null };
+  /**
+   * `gone`: the keys that were missing already. `problem`: why some of the keys may not have been deleted,
+   * other than that they have changed.
+   */
+  readonly delete: { readonly deleted: number; readonly gone: number; readonly problem: string | null };
+  /** What the user may not run on one key. */
+  readonly denied: { readonly commands: readonly OfferedCommand[] };
   /** `local`: names of the commands that `local-commands.ts` runs. */
   readonly commands: {
     readonly all: readonly Described[];
@@ -66,7 +71,56 @@ export interface Session {
   readonly shard: string | null;
   /** Whether actions need the cluster secret. */
   readonly hasSecret: boolean;
+  /** Whether the user can manage the cluster, with the secret if there is one. */
+  readonly mayOperate: boolean;
+  /** What the user may run on no key. */
+  readonly denied: readonly OfferedCommand[];
 }
+
+/** The commands whose permissions decide which pages and actions the console offers. */
+export const OFFERED_COMMANDS = [
+  'info',
+  'acl|log',
+  'scan',
+  'type',
+  'get',
+  'memory|usage',
+  'hotkeys|get',
+  'kvorum.locks',
+  'kvorum.lease|list',
+  'kvorum.lease|of',
+  'client|list',
+  'slowlog|get',
+  'client|kill',
+  'config|set',
+  'kvorum.lease|kill',
+  'kvorum.lease|revoke',
+  'exists',
+  'kvorum.version',
+  'del',
+  'pexpire',
+  'persist',
+  'renamenx',
+  'set',
+  'append',
+  'hsetnx',
+  'hsetex',
+  'hdel',
+  'hpttl',
+  'rpush',
+  'lset',
+  'lrem',
+  'sadd',
+  'srem',
+  'zadd',
+  'zrem',
+  'xadd',
+  'xdel',
+  'json.set',
+  'json.arrappend',
+] as const;
+
+export type OfferedCommand = (typeof OFFERED_COMMANDS)[number];
 
 export interface Overview {
   readonly clusterId: string;
@@ -158,6 +212,9 @@ export interface Collected<Item> {
   readonly missing: readonly string[];
 }
 
+/** Each kind has its own bound at each node, so that a flood of rejections can't evict an election. */
+export const EVENTS_PER_KIND_MAX = 50;
+
 export interface TimelineEvent {
   /** Ms since 1970, by the clock of the node. */
   readonly at: number;
@@ -166,6 +223,16 @@ export interface TimelineEvent {
   readonly message: string;
   readonly details: string;
 }
+
+/** The page shows this many entries of the slow logs. */
+export const SLOW_ROWS_MAX = 128;
+
+export const SLOW_ORDERS: Readonly<
+  Record<'Slowest' | 'Newest', (one: SlowEntry, other: SlowEntry) => number>
+> = {
+  Slowest: (one, other) => other.microseconds - one.microseconds,
+  Newest: (one, other) => other.at - one.at,
+};
 
 export interface SlowEntry {
   /** Seconds since 1970. */

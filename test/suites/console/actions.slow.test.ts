@@ -1,5 +1,8 @@
 /** Actions on locks, clients, members and shards. */
+import { once } from 'node:events';
 import { statSync } from 'node:fs';
+import { createServer, request as forward, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { LONG_HEARTBEAT, urlOf } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
@@ -10,6 +13,7 @@ import {
   click,
   confirm,
   expectAccessible,
+  fieldOf,
   post,
   rowsOf,
   send,
@@ -78,6 +82,41 @@ test('the dialog to step down names the leader, and rejects a secret with Cyrill
   await click(page, 'Step down');
   await confirm(page, { 'Cluster secret': 'секрет' }, 'not the --cluster-secret');
   await waitForText(page, `Transfer leadership from ${node.id} to another node?`);
+});
+
+test('stepping down does not depose a node that has become the leader meanwhile', async () => {
+  const [named, successor] = [await cluster.leader(), await cluster.follower()];
+  const page = await visit(named);
+  await click(page, 'Step down');
+  await cluster.request(named, 'POST /v1/cluster/transfer', { to: successor.id });
+  await until('the old leader to follow', async () => (await cluster.status(named))?.leader === successor.id);
+  await confirm(page, { 'Cluster secret': 'among-nodes' }, `${named.id} does not lead; ${successor.id} does`);
+  expect((await cluster.leader()).id).toBe(successor.id);
+});
+
+test.each(['stalled', 'broke off'])('the dialog says that a backup %s', async (end) => {
+  const node = await cluster.leader();
+  const backup = Promise.withResolvers<ServerResponse>();
+  // Passes everything on, but sends only the beginning of a backup.
+  const proxy = createServer((request, response) => {
+    const { url: path, method, headers } = request;
+    if (path === '/v1/snapshot') return void response.write('x'.repeat(2048), () => backup.resolve(response));
+    const options = { host: '127.0.0.1', port: node.httpPort, path, method, headers };
+    request.pipe(
+      forward(options, (reply) => reply.pipe(response.writeHead(reply.statusCode!, reply.headers))),
+    );
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => proxy.close().closeAllConnections());
+  const page = await visit({ httpPort: (proxy.address() as AddressInfo).port });
+  await page.clock.install();
+  await click(page, 'Back up');
+  await fieldOf(page, 'Cluster secret').fill('among-nodes');
+  await Promise.all([page.waitForResponse(/snapshot/), click(page, 'Download')]);
+  const alert = page.getByRole('dialog').getByRole('alert');
+  if (end === 'broke off') (await backup.promise).destroy();
+  else await until('the timeout', () => page.clock.fastForward(30_000).then(() => alert.isVisible()));
+  expect(await alert.innerText()).toMatch(new RegExp(`^The response from \\S+ ${end} after`));
 });
 
 test('adding a learner is audited once', async () => {

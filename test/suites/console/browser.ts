@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import axe from 'axe-core';
 import { type Browser, type BrowserContextOptions, chromium, type Locator, type Page } from 'playwright-core';
 import { afterAll, expect, onTestFinished } from 'vitest';
-import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
+import { type HttpAddress, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 
 /**
  * A third-party domain that resolves to this machine, as in DNS rebinding. The browser resolves no other
@@ -38,7 +38,7 @@ export async function newPage(options?: BrowserContextOptions): Promise<Page> {
  * Opens the console. An uncaught error, a Content Security Policy violation or a request to another origin
  * fails the test.
  */
-export async function visit(node: NodeProcess, hash = ''): Promise<Page> {
+export async function visit(node: HttpAddress, hash = ''): Promise<Page> {
   const page = await newPage();
   const faults: string[] = [];
   page.on('pageerror', ({ message }) => faults.push(message));
@@ -80,6 +80,52 @@ export async function confirm(
   for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label).fill(text);
   await dialog.getByRole('button').last().click();
   await (rejection === undefined ? dialog.waitFor({ state: 'hidden' }) : waitForText(dialog, rejection));
+}
+
+/** Closes a dialog that has a draft. */
+export async function discard(page: Page): Promise<void> {
+  await click(page, 'Cancel');
+  await click(page, 'Discard');
+}
+
+/** Overrides the conflict that the dialog shows. */
+export async function insist(page: Page): Promise<void> {
+  await page.getByRole('button', { name: / anyway$/ }).click();
+  await page.getByRole('dialog').waitFor({ state: 'hidden' });
+}
+
+export function fieldOf(page: Page, label: string): Locator {
+  return page.getByRole('dialog').getByLabel(label);
+}
+
+export function openKey(page: Page): Locator {
+  return page.getByRole('region', { name: 'Open key' });
+}
+
+export async function paste(field: Locator, text: string): Promise<void> {
+  await field.page().context().grantPermissions(['clipboard-write']);
+  await field.focus();
+  await field.page().evaluate(`navigator.clipboard.writeText(${JSON.stringify(text)})`);
+  await field.press('ControlOrMeta+v');
+}
+
+/** Lets the next request to the URL reach the node, and drops its response. */
+export async function loseNextResponse(page: Page, url: RegExp, body: RegExp = /^/): Promise<void> {
+  let isLost = false;
+  await page.route(url, async (route) => {
+    if (isLost || !body.test(route.request().postData() ?? '')) return route.fallback();
+    isLost = true;
+    await route.fetch();
+    await route.abort();
+  });
+}
+
+/** Returns the function that resumes the node. */
+export function freeze({ process }: NodeProcess): () => void {
+  const resume = (): void => void process?.kill('SIGCONT');
+  process?.kill('SIGSTOP');
+  onTestFinished(resume);
+  return resume;
 }
 
 export async function signIn(page: Page, user: string, password: string): Promise<void> {
@@ -126,7 +172,7 @@ export async function expectAccessible(page: Page): Promise<void> {
 }
 
 /** Sends a JSON POST request. `login` has the form `user:password`. */
-export function post(node: NodeProcess, path: string, body: unknown, login?: string): Promise<Response> {
+export function post(node: HttpAddress, path: string, body: unknown, login?: string): Promise<Response> {
   const headers = {
     'content-type': 'application/json',
     ...(login && { authorization: `Basic ${btoa(login)}` }),
@@ -137,7 +183,7 @@ export function post(node: NodeProcess, path: string, body: unknown, login?: str
 /**
  * Runs a command as `default`, whose password, if it has one, is "secret". Returns the result or the error.
  */
-export async function send(node: NodeProcess, ...args: readonly unknown[]): Promise<unknown> {
+export async function send(node: HttpAddress, ...args: readonly unknown[]): Promise<unknown> {
   const response = await post(node, '/v1/command', args, 'default:secret');
   const { result, error } = (await response.json()) as { result?: unknown; error?: unknown };
   return error ?? result;

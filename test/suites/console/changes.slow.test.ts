@@ -1,9 +1,22 @@
-/** A change applies to the key and the version that the user saw. */
+/** A change applies to the key and the value that the user saw. */
 import type { Page } from 'playwright-core';
 import { beforeAll, beforeEach, expect, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
 import { suiteCluster } from '../../support/resources.ts';
-import { click, confirm, expectAccessible, go, rowsOf, send, visit, waitForText } from './browser.ts';
+import {
+  click,
+  confirm,
+  discard,
+  expectAccessible,
+  fieldOf,
+  go,
+  insist,
+  openKey,
+  rowsOf,
+  send,
+  visit,
+  waitForText,
+} from './browser.ts';
 
 const cluster = suiteCluster(1);
 let node: NodeProcess;
@@ -16,29 +29,165 @@ beforeEach(async () => void (await send(node, 'FLUSHALL')));
 
 const focused = (page: Page) => page.evaluate('document.activeElement.tagName');
 
+async function run(lines: string): Promise<void> {
+  for (const line of lines.split('; ')) await send(node, ...line.split(' '));
+}
+
 test.each([
-  ['Set TTL', 'SET k old EX 100', 'SET k permanent', {}],
-  ['Delete', 'SET k old', 'SET k new', {}],
-  ['Rename', 'SET k old', 'SET k new', { Name: 'other' }],
-  ['Edit', 'SET k same EX 100', 'SET k same', { Value: 'mine' }],
+  ['Set TTL', 'SET k old', 'DEL k; SET k new', { Seconds: '5' }],
+  ['Remove TTL', 'SET k old EX 100', 'DEL k; SET k new EX 100', {}],
+  ['Delete', 'SET k old', 'DEL k; SET k new', {}],
+  ['Rename', 'SET k old', 'DEL k; SET k new', { Name: 'other' }],
+  ['Add element', 'HSET k a 1', 'DEL k; HSET k a 1', { Field: 'c' }],
+  ['Edit', 'SET k old', 'SET k new', { Value: 'mine' }],
   ['Edit 0', 'RPUSH k retry retry done', 'LPUSH k retry', { Value: 'skip' }],
   ['Remove 0', 'RPUSH k retry retry done', 'LPUSH k retry', {}],
-  ['Remove a', 'SADD k a', 'SADD k b', {}],
-  ['Add element', 'HSET k a 1', 'HSET k b 2', { Field: 'c' }],
+  ['Remove a', 'ZADD k 1 a', 'ZADD k 2 a', {}],
 ])(
-  '%s after "%s" names its key, and does not apply after "%s"',
+  '%s after "%s" names its key, and applies after "%s" only on request',
   async (button, before, meanwhile, fields) => {
-    await send(node, ...before.split(' '));
+    await run(before);
     const page = await visit(node, '#keys?key=k');
-    await click(page.getByRole('region', { name: 'Open key' }), button);
-    await send(node, ...meanwhile.split(' '));
+    await click(openKey(page), button);
+    await run(meanwhile);
     const version = await send(node, 'KVORUM.VERSION', 'k');
     // The page behind the dialog catches up after the first attempt, which must not affect the second.
     for (const _attempt of [1, 2]) await confirm(page, fields, 'Another client');
     expect(await send(node, 'KVORUM.VERSION', 'k')).toEqual(version);
     await waitForText(page.getByRole('dialog'), 'k in database 0');
+    await insist(page);
+    expect(await send(node, 'KVORUM.VERSION', 'k')).not.toEqual(version);
   },
 );
+
+test.each([
+  ['Edit', 'SET k v EX 100'],
+  ['Set TTL', 'SET k v EX 100'],
+  ['Rename', 'SET k v'],
+  ['Add element', 'RPUSH k a'],
+])('the untouched dialog %s changes nothing', async (button, write) => {
+  await run(write);
+  const version = await send(node, 'KVORUM.VERSION', 'k');
+  const page = await visit(node, '#keys?key=k');
+  await click(page, button);
+  await confirm(page);
+  expect(await send(node, 'KVORUM.VERSION', 'k')).toEqual(version);
+});
+
+test('an element that is too long to send back is removed only if it is unchanged', async () => {
+  await send(node, 'HSET', 'k', 'a', 'x'.repeat(100_000), 'b', 'x'.repeat(100_000));
+  const page = await visit(node, '#keys?key=k');
+  await click(page, 'Remove a');
+  await send(node, 'HSET', 'k', 'c', '1');
+  await confirm(page);
+  await click(page, 'Remove b');
+  await send(node, 'HSET', 'k', 'b', `${'x'.repeat(99_999)}y`);
+  await confirm(page, {}, 'Another client');
+  expect(await send(node, 'HKEYS', 'k')).toEqual(['b', 'c']);
+});
+
+test('the page compares an element itself while the cluster cannot', async () => {
+  await send(node, 'HSET', 'k', 'a', '1', 'b', '1');
+  const page = await visit(node, '#keys?key=k');
+  await page.route(/v1\/transaction/, (route) =>
+    route.request().postData()?.includes('"field"')
+      ? route.fulfill({ status: 409, json: { code: 'version' } })
+      : route.continue(),
+  );
+  await click(page, 'Edit a');
+  await send(node, 'HSET', 'k', 'b', '2');
+  await confirm(page, { Value: 'mine' });
+  await click(page, 'Edit b');
+  await send(node, 'HSET', 'k', 'b', '3');
+  await confirm(page, { Value: 'mine' }, 'Another client');
+  expect(await send(node, 'HGETALL', 'k')).toEqual({ a: 'mine', b: '3' });
+});
+
+test('a key shows that its lease may end before its TTL', async () => {
+  await send(
+    node,
+    'SET',
+    'k',
+    'v',
+    'EX',
+    864_000,
+    'LEASE',
+    await send(node, 'KVORUM.LEASE', 'GRANT', 600_000),
+  );
+  const page = await visit(node, '#keys?key=k');
+  await waitForText(openKey(page), 'with its lease, at the latest in 10 d');
+  await expect.poll(() => rowsOf(page, 'Keys')).toEqual([expect.stringContaining('by lease')]);
+});
+
+test('removing a TTL detaches a key only from the lease that the dialog names', async () => {
+  const lease = await send(node, 'KVORUM.LEASE', 'GRANT', 600_000);
+  await run('SET k v EX 1000');
+  const page = await visit(node, '#keys?key=k');
+  await click(page, 'Remove TTL');
+  await send(node, 'KVORUM.LEASE', 'ATTACH', lease, 'k');
+  await confirm(page, {}, 'changed the lease');
+  await click(page, 'Cancel');
+  await waitForText(page, 'with its lease');
+  await click(page, 'Remove TTL');
+  await waitForText(page, `detaches the key from lease ${Number(lease)}`);
+  await confirm(page);
+  expect([await send(node, 'TTL', 'k'), await send(node, 'KVORUM.LEASE', 'OF', 'k')]).toEqual([-1, null]);
+});
+
+test('a field shows its TTL', async () => {
+  await run('HSETEX k EX 864000 FIELDS 1 brief v; HSET k lasting v');
+  const page = await visit(node, '#keys?key=k');
+  await expect
+    .poll(() => rowsOf(page, 'Elements'))
+    .toEqual(['brief expires in 10 d v EditRemove', 'lasting v EditRemove']);
+});
+
+test('with Live off, the dialog for a TTL offers no old number', async () => {
+  await run('SET k v EX 1000');
+  const page = await visit(node, '#keys?key=k');
+  await page.getByLabel('Live').uncheck();
+  await click(page, 'Set TTL');
+  expect(await fieldOf(page, 'Seconds').inputValue()).toBe('');
+});
+
+test('a new key can be a JSON document', async () => {
+  const page = await visit(node, '#keys');
+  await click(page, 'New key');
+  await page.getByLabel('Type').selectOption('JSON');
+  await confirm(page, { Name: 'k', Value: '{"a": 1}' });
+  expect(await send(node, 'JSON.GET', 'k')).toBe('{"a":1}');
+});
+
+test('an integer that a document would round is rejected', async () => {
+  await run('JSON.SET k $ [1]');
+  const page = await visit(node, '#keys?key=k');
+  await click(page, 'Edit');
+  await confirm(page, { Value: '[98765432109876543210]' }, '98765432109876543210 would be rounded');
+  await confirm(page, { Value: '[18446744073709551615]' });
+  expect(await send(node, 'JSON.GET', 'k')).toBe('[18446744073709551615]');
+});
+
+test('one element of a long document is edited by its path, but not several', async () => {
+  await send(
+    node,
+    'JSON.SET',
+    'k',
+    '$',
+    JSON.stringify({ text: 'x'.repeat(70_000), items: [{ n: 1 }, { n: 2 }] }),
+  );
+  const page = await visit(node, '#keys?key=k');
+  const enter = async (path: string): Promise<void> => {
+    await page.getByLabel('Path').fill(path);
+    await page.getByLabel('Path').press('Enter');
+  };
+  await enter('$.items[?(@.n == 2)]');
+  await click(page, 'Edit');
+  await confirm(page, { Value: '{"n": 3}' });
+  expect(await send(node, 'JSON.GET', 'k', 'items')).toBe('[{"n":1},{"n":3}]');
+  await enter('items[*].n');
+  await waitForText(page, 'The path matches 2 values');
+  expect(await page.getByRole('button', { name: 'Edit' }).count()).toBe(0);
+});
 
 test('an edit is conditional on the value on the screen, while a newer one is still loading', async () => {
   await send(node, 'SET', 'k', 'old');
@@ -51,6 +200,7 @@ test('an edit is conditional on the value on the screen, while a newer one is st
   await send(node, 'SET', 'k', 'theirs');
   await isLoading;
   await click(page, 'Edit');
+  await page.route(/v1\/command/, (route) => route.continue());
   await confirm(page, { Value: 'old, edited' }, 'Another client');
 });
 
@@ -87,7 +237,7 @@ test('a key needs a name, and a delayed search does not close its dialog', async
   await click(page, 'New key');
   await waitForText(page, '1 matching key');
   await confirm(page, { Value: 'v' }, 'Enter a name');
-  await click(page, 'Cancel');
+  await discard(page);
   await click(page, 'Rename');
   await confirm(page, { Name: '' }, 'Enter a name');
   expect(await send(node, 'KEYS', '*')).toEqual(['k']);
@@ -122,6 +272,7 @@ test('a document is measured without its indentation, and a longer one says why 
   await send(node, 'JSON.SET', 'long', '$', JSON.stringify(['x'.repeat(70_000)]));
   const page = await visit(node, '#keys?key=short');
   await click(page, 'Edit');
+  await fieldOf(page, 'Value').press('Space');
   await confirm(page);
   expect(await send(node, 'JSON.GET', 'short')).toBe(documentOf(3600));
   await go(page, 'long');

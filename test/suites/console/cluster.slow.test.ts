@@ -8,6 +8,7 @@ import { until } from '../../support/wait.ts';
 import {
   click,
   confirm,
+  discard,
   expectAccessible,
   go,
   post,
@@ -53,6 +54,7 @@ test('a user can see and do only what the ACL rules allow', async () => {
     tree: {},
     names: {},
     delete: {},
+    denied: {},
     local: { args: ['INFO'] },
     newcomer: { url: urlOf(node) },
   };
@@ -65,35 +67,33 @@ test('a user can see and do only what the ACL rules allow', async () => {
   await expectAccessible(page);
   await signIn(page, 'änn', 'pä:ss');
   for (const [name, right] of Object.entries({
-    Overview: 'info',
-    Timeline: 'acl|log',
-    Clients: 'client|list',
-    'Hot keys': 'hotkeys|get',
-    Traffic: 'client|list',
-    'Slow log': 'slowlog|get',
+    overview: 'info',
+    timeline: 'acl|log',
+    clients: 'client|list',
+    hotkeys: 'hotkeys|get',
+    traffic: 'client|list',
+    slowlog: 'slowlog|get',
   })) {
-    await go(page, name);
+    await page.goto(`${urlOf(node)}/#${name}`);
     await waitForText(page, `no permissions to run the '${right}'`);
   }
   await go(page, 'Keys');
-  await expect.poll(() => rowsOf(page, 'Keys')).toEqual(['ann: 1 key Delete']);
-  await click(page, 'Delete all keys');
-  await waitForText(page, '0 keys will be deleted');
-  await click(page, 'Cancel');
+  await expect.poll(() => rowsOf(page, 'Keys')).toEqual(['ann: 1 key']);
   const forbidden = await post(node, '/v1/console/delete', { keys: [['ann:1', 1]] }, 'änn:pä:ss');
-  expect(await forbidden.json()).toEqual({ deleted: 0, problem: expect.stringContaining("'del'") });
+  expect(await forbidden.json()).toEqual({ deleted: 0, gone: 0, problem: expect.stringContaining("'del'") });
   await go(page, 'Largest keys');
   await waitForText(page, 'All keys scanned');
   expect(await page.content()).not.toContain('bob:1');
+  await send(node, 'ACL', 'SETUSER', 'änn', '+set');
   await click(page, 'ann:1');
   await click(page, 'Edit');
+  await send(node, 'ACL', 'SETUSER', 'änn', '-set');
   await send(node, 'SET', 'ann:1', 'loaded again');
   await confirm(page, { Value: 'changed' }, 'Not allowed');
-  await click(page, 'Cancel');
+  await discard(page);
   await waitForText(page, 'loaded again');
   await waitForText(page, 'All keys scanned');
   await send(node, 'ACL', 'DELUSER', 'änn');
-  await click(page, 'Refresh');
   await signIn(page, 'default', 'secret');
   await click(page, 'Sign out');
   await page.getByLabel('Password').waitFor();

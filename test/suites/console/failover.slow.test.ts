@@ -30,11 +30,6 @@ test('a rename into another shard overwrites nothing, and survives a failover', 
   await confirm(page, { Name: '{b}taken' }, 'exists already');
   expect([await send(node, 'GET', '{a}from'), await send(node, 'GET', '{b}taken')]).toEqual(['old', 'kept']);
   await send(node, 'SET', '{a}from', 'new', 'PXAT', 9e12);
-  await confirm(page, { Name: '{b}to' }, 'Another client');
-  await click(page, 'Cancel');
-  await waitForText(page, /^new$/);
-
-  await click(page, 'Rename');
   await failOver();
   await expect.poll(() => send(node, 'GET', '{a}from')).toBe('new');
   await confirm(page, { Name: '{b}to' });

@@ -3,7 +3,18 @@ import type { Page } from 'playwright-core';
 import { beforeAll, beforeEach, expect, test } from 'vitest';
 import { type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
 import { suiteCluster } from '../../support/resources.ts';
-import { click, confirm, expectAccessible, go, post, rowsOf, send, visit, waitForText } from './browser.ts';
+import {
+  click,
+  confirm,
+  expectAccessible,
+  go,
+  loseNextResponse,
+  post,
+  rowsOf,
+  send,
+  visit,
+  waitForText,
+} from './browser.ts';
 
 const cluster = suiteCluster(1);
 let node: NodeProcess;
@@ -98,6 +109,18 @@ test('bulk deletion deletes the keys of its preview, and spares those created or
   ]);
   expect(await (await post(node, '/v1/command?db=1', ['DBSIZE'])).json()).toEqual({ result: 1 });
   expect((await post(node, '/v1/console/delete', { keys: [['\u0161b:1', 1]] })).status).toBe(400);
+});
+
+test('a bulk deletion that is resumed after a lost response counts its own deletions', async () => {
+  await set(...numbered('job:', 10));
+  const page = await visit(node, '#keys');
+  await loseNextResponse(page, /console\/delete/);
+  await click(page, 'Delete job:');
+  await waitForText(page, '10 keys will be deleted');
+  await set('job:1000');
+  await confirm(page, {}, 'may have been applied');
+  await confirm(page);
+  expect(await page.locator('.toast').innerText()).toMatch(/^Deleted 9 keys. Skipped 1 /);
 });
 
 test('a stream shows the times of its entries in both orders, and its consumer groups', async () => {

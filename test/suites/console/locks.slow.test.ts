@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client/index.ts';
 import { urlOf } from '../../support/nodes/cluster.ts';
-import { suiteCluster } from '../../support/resources.ts';
+import { startProcessCluster, suiteCluster } from '../../support/resources.ts';
 import { click, confirm, expectAccessible, go, post, rowsOf, send, visit, waitForText } from './browser.ts';
 
 const cluster = suiteCluster(1);
@@ -51,6 +51,40 @@ test("a lock shows its holder and queue, and revoking another user's lease passe
   await waitForText(page, 'This lease has ended');
   await waitForText(page, `${third} token`);
   expect(await send(node, 'MGET', 'registered', 'plain')).toEqual([null, 'v']);
+});
+
+test("revoking one's own lease is audited", async () => {
+  const node = await cluster.leader();
+  const lease = Number(await send(node, 'KVORUM.LEASE', 'GRANT', 600_000));
+  await send(node, 'KVORUM.LOCK', 'own', lease);
+  const page = await visit(node, '#locks');
+  await click(page, `Revoke holder ${lease}`);
+  await confirm(page);
+  await expect.poll(() => cluster.logOf(node)).toContain(`audit: KVORUM.LEASE KILL ${lease}`);
+});
+
+test('the dialog that deletes a lock says that its queue is discarded', async () => {
+  const node = await cluster.leader();
+  for (const options of [[], ['QUEUE']])
+    await send(node, 'KVORUM.LOCK', 'queued', await send(node, 'KVORUM.LEASE', 'GRANT', 600_000), ...options);
+  const page = await visit(node, '#keys?key=queued');
+  await click(page, 'Delete');
+  expect(await page.getByRole('dialog').innerText()).toContain('Its queue is discarded');
+  await confirm(page);
+  expect(await send(node, 'KVORUM.LOCKINFO', 'queued')).toBeNull();
+});
+
+test('the leases go back a page when the last one of theirs is revoked', async () => {
+  const node = await (await startProcessCluster(1)).leader();
+  let last = 0;
+  for (let count = 0; count < 26; count += 1)
+    last = Number(await send(node, 'KVORUM.LEASE', 'GRANT', 600_000));
+  const page = await visit(node, '#locks');
+  await click(page, 'Next');
+  await click(page, `Revoke ${last}`);
+  await confirm(page);
+  await expect.poll(() => rowsOf(page, 'Leases')).toHaveLength(25);
+  expect(await page.getByText('There are no leases').count()).toBe(0);
 });
 
 test('a lock from connect() shows the host and the process that hold it', async () => {

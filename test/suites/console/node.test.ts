@@ -10,6 +10,7 @@ import { suiteCluster } from '../../support/resources.ts';
 import {
   click,
   confirm,
+  discard,
   expectAccessible,
   FOREIGN,
   go,
@@ -86,19 +87,21 @@ test.each([
 });
 
 test("an edit preserves binary data and the TTL, and does not overwrite another client's change", async () => {
-  const value = { base64: btoa('\xff\r\n"\\\0') };
-  await send(node, 'SET', '..', value, 'EX', '1000');
+  const bytes = '\xff\r\n"\\\0';
+  await send(node, 'SET', '..', { base64: btoa(bytes) }, 'EX', '1000');
   await send(node, 'RPUSH', 'queue', ...Array.from({ length: 60 }, (_, at) => `job ${at}`));
   const page = await visit(node, '#keys');
   await go(page, '..');
   await click(page, 'Edit');
+  await page.getByRole('dialog').getByLabel('Value').press('End');
+  await page.keyboard.type(' 41');
   await confirm(page);
-  expect(await send(node, 'GET', '..')).toEqual(value);
+  expect(await send(node, 'GET', '..')).toEqual({ base64: btoa(`${bytes}A`) });
   expect(await send(node, 'TTL', '..')).toBeGreaterThan(0);
   await click(page, 'Edit');
   await send(node, 'SET', '..', 'theirs');
-  await confirm(page, { Value: 'mine' }, 'Another client');
-  await click(page, 'Cancel');
+  await confirm(page, { Value: '00' }, 'Another client');
+  await discard(page);
   await go(page, 'queue');
   await click(page, 'Next');
   await click(page, 'Remove 50');

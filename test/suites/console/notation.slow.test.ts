@@ -1,9 +1,19 @@
 /** What is typed is stored, and what is stored is shown, byte for byte. */
-import type { Locator, Page } from 'playwright-core';
+import type { Page } from 'playwright-core';
 import { beforeAll, beforeEach, expect, test } from 'vitest';
 import type { NodeProcess } from '../../support/nodes/cluster.ts';
 import { suiteCluster } from '../../support/resources.ts';
-import { click, confirm, expectAccessible, rowsOf, send, visit, waitForText } from './browser.ts';
+import {
+  click,
+  confirm,
+  expectAccessible,
+  fieldOf,
+  paste,
+  rowsOf,
+  send,
+  visit,
+  waitForText,
+} from './browser.ts';
 
 const cluster = suiteCluster(1);
 let node: NodeProcess;
@@ -15,13 +25,6 @@ beforeAll(async () => {
 beforeEach(async () => void (await send(node, 'FLUSHALL')));
 
 const binary = (bytes: string) => ({ base64: btoa(bytes) });
-
-async function paste(field: Locator, text: string): Promise<void> {
-  await field.page().context().grantPermissions(['clipboard-write']);
-  await field.focus();
-  await field.page().evaluate(`navigator.clipboard.writeText(${JSON.stringify(text)})`);
-  await field.press('ControlOrMeta+v');
-}
 
 async function replyTo(page: Page, line: string): Promise<string> {
   await page.getByRole('textbox').pressSequentially(`clear\n${line}\n`);
@@ -50,18 +53,21 @@ test('pasted line endings are stored', async () => {
   expect(await send(node, 'HGET', 'k', 'a\r\nb\n')).toBe('a\r\nb\n');
 });
 
-test('an escape is a byte in editors, tables and searches, and differs from its text', async () => {
+test('an escape is a byte in editors and searches on request, and tables mark it', async () => {
   await send(node, 'RPUSH', binary('k\xff'), String.raw`\xff\x01`);
   const page = await visit(node, '#keys?key=k%ff');
   await click(page, 'Add element');
+  await page.getByLabel('Notation').selectOption('Escapes');
   await page.getByRole('dialog').getByLabel('Value').fill(String.raw`\xff\x01`);
-  await page.getByLabel('Store each').selectOption('bytes');
   await confirm(page);
   expect(await send(node, 'LINDEX', binary('k\xff'), 1)).toEqual(binary('\xff\x01'));
   await expect
     .poll(() => rowsOf(page, 'Elements'))
-    .toEqual([String.raw`0 \x5cxff\x5cx01 EditRemove`, String.raw`1 \xff\x01 EditRemove`]);
+    .toEqual([String.raw`0 \xff\x01 EditRemove`, String.raw`1 \xff\x01 EditRemove`]);
+  expect(await page.locator('tr:has(mark) td:first-child').allInnerTexts()).toEqual(['1']);
   await page.getByLabel('Prefix or pattern').fill(String.raw`\x6b\xff`);
+  await waitForText(page, '0 matching keys');
+  await page.getByLabel('Escapes').check();
   await waitForText(page, '1 matching key');
   expect(await page.getByLabel('Prefix or pattern').inputValue()).toBe(String.raw`\x6b\xff`);
 });
@@ -94,26 +100,31 @@ test('the command line prints replies exactly', async () => {
     expect.soft(await replyTo(page, line)).toBe(reply);
 });
 
-test('two pasted lines are not joined into one command', async () => {
-  const page = await visit(node, '#command');
-  const prompt = page.getByRole('textbox');
-  await paste(prompt, 'DEL a\nGET b');
-  expect(await prompt.inputValue()).toBe('');
-  await waitForText(page, 'one command at a time');
-  await paste(prompt, 'PING\n');
-  await prompt.press('Enter');
-  await waitForText(page, 'PONG');
+test('bytes that are not text open in hexadecimal, which takes no other input', async () => {
+  await send(node, 'SET', 'k', binary('a\xff'));
+  const page = await visit(node, '#keys?key=k');
+  await click(page, 'Edit');
+  const field = fieldOf(page, 'Value');
+  expect(await field.inputValue()).toBe('61 ff');
+  await field.fill(String.raw`61 ff C:\x64`);
+  await click(page, 'Save');
+  expect(await page.locator('textarea:invalid').count()).toBe(1);
+  await field.fill('61 ff 0d0a');
+  await page.getByLabel('Notation').selectOption('Escapes');
+  expect(await field.inputValue()).toBe(String.raw`a\xff\x0d\x0a`);
+  await expectAccessible(page);
+  await confirm(page);
+  expect(await send(node, 'GET', 'k')).toEqual(binary('a\xff\r\n'));
 });
 
-test('typed text that looks like an escape is stored only after the user has said what it means', async () => {
-  const path = String.raw`C:\app\x64`;
-  await send(node, 'SET', 'folder', 'old');
-  const page = await visit(node, '#keys?key=folder');
-  await click(page, 'Edit');
-  await page.getByRole('dialog').getByLabel('Value').fill(path);
-  await page.getByRole('dialog').getByRole('button').last().click();
-  expect(await page.locator('select:invalid').count()).toBe(1);
-  await page.getByLabel('Store each').selectOption('text');
-  await confirm(page);
-  await expect.poll(() => send(node, 'GET', 'folder')).toBe(path);
+test('a name and a search are text too', async () => {
+  const path = String.raw`C:\x64`;
+  await send(node, 'SET', 'C:d', 'other');
+  const page = await visit(node, '#keys?by=');
+  await click(page, 'New key');
+  await confirm(page, { Name: path, Value: path });
+  expect(await send(node, 'GET', path)).toBe(path);
+  expect(await page.getByRole('group', { name: 'Content' }).innerText()).toBe(path);
+  await page.getByLabel('Prefix or pattern').fill(path);
+  await expect.poll(() => rowsOf(page, 'Keys')).toEqual([expect.stringContaining('x64')]);
 });

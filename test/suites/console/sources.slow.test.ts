@@ -1,23 +1,26 @@
 /** What the pages say when their data is old, incomplete or not allowed. */
 import type { Page } from 'playwright-core';
 import { expect, onTestFinished, test } from 'vitest';
-import { LONG_HEARTBEAT, type NodeProcess, urlOf } from '../../support/nodes/cluster.ts';
+import { Cluster, LONG_HEARTBEAT, urlOf } from '../../support/nodes/cluster.ts';
 import { Sharded } from '../../support/nodes/sharded.ts';
 import { connectTo, startProcessCluster } from '../../support/resources.ts';
 import { until } from '../../support/wait.ts';
-import { click, confirm, expectAccessible, go, rowsOf, send, signIn, visit, waitForText } from './browser.ts';
+import {
+  click,
+  confirm,
+  expectAccessible,
+  freeze,
+  go,
+  rowsOf,
+  send,
+  signIn,
+  visit,
+  waitForText,
+} from './browser.ts';
 
 const INCOMPLETE = 'Nothing to show, but the list may be incomplete';
 
 const textOf = (page: Page): Promise<string> => page.getByRole('main').innerText();
-
-/** Returns the function that resumes the node. */
-function freeze({ process }: NodeProcess): () => void {
-  const resume = (): void => void process?.kill('SIGCONT');
-  process?.kill('SIGSTOP');
-  onTestFinished(resume);
-  return resume;
-}
 
 test.each([
   ['overview', 'Healthy'],
@@ -60,13 +63,69 @@ test('a tab that was hidden marks its figures as out of date when it is shown', 
   });
 });
 
+test('with Live off, the figures have an age', async () => {
+  const page = await visit(await (await startProcessCluster(1)).leader(), '#overview');
+  await page.clock.install();
+  await page.reload();
+  await waitForText(page, 'Healthy');
+  await Promise.all([page.waitForResponse(/console\/overview/), page.getByLabel('Live').uncheck()]);
+  await until('an age of minutes', async () => {
+    await page.clock.fastForward(600_000);
+    return /Loaded at .*, \d+ min ago/.test(await textOf(page));
+  });
+  await expectAccessible(page);
+});
+
+test('the slowest command is found among all entries of the slow log, and the list says that it is cut', async () => {
+  const node = await (await startProcessCluster(1)).leader();
+  const client = await connectTo(node);
+  await client.call('CONFIG', 'SET', 'slowlog-max-len', '1000', 'slowlog-log-slower-than', '0');
+  await client.call('EVAL', 'for slowest = 1, 3000000 do end', '0');
+  await client.send(Array.from({ length: 200 }, (_, at) => ['SET', 'k', `${at}`]));
+  const page = await visit(node, '#slowlog');
+  await waitForText(page, 'for slowest');
+  await waitForText(page, 'Only the first 128 are shown');
+  await click(page, 'Newest');
+  expect((await rowsOf(page, 'Slow commands'))[0]).toContain('SET k 199');
+});
+
+test('an open tab notices a new shard', async () => {
+  const sharded = new Sharded(...(await Promise.all([Cluster.start(1), Cluster.start(1)])));
+  onTestFinished(() => sharded.stop());
+  const page = await visit(await sharded.leader('main'));
+  await waitForText(page, 'Healthy');
+  await sharded.addAll();
+  await go(page, 'Shards');
+  await waitForText(page, '2 shards');
+});
+
+test('the timeline has every pause of a node, also one that changes no leader', async () => {
+  const cluster = await startProcessCluster(3, ['--heartbeat', '200']);
+  const [leader, follower] = [await cluster.leader(), await cluster.follower()];
+  const page = await visit(leader, '#timeline');
+  await click(page, 'Stalls');
+  for (const count of [1, 2]) {
+    const resume = freeze(follower);
+    // The leader gives up on a report after more than half an election timeout.
+    await waitForText(page, `No data from ${follower.id}`);
+    resume();
+    await expect
+      .poll(
+        async () =>
+          (await rowsOf(page, 'Events')).filter((row) => row.includes(`${follower.id} this node was paused`))
+            .length,
+      )
+      .toBeGreaterThanOrEqual(count);
+  }
+});
+
 test('a change without a response may have been applied', async () => {
   const cluster = await startProcessCluster(1);
   const node = await cluster.leader();
   const page = await visit(node, '#slowlog');
   await click(page, 'Change threshold');
   await cluster.kill(node);
-  await confirm(page, {}, 'may have been applied');
+  await confirm(page, { milliseconds: '5' }, 'may have been applied');
 });
 
 test('a removed node says so on every page, and names the members', async () => {
