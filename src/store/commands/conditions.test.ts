@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { tooNew } from '../encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { callOf } from '../table.ts';
 import { eventsOf, Harness } from '../testing/harness.ts';
@@ -59,6 +60,14 @@ describe('a condition on a part of a key', () => {
     ['SET other v', [], ['lease 0', 'field f v']],
   ])('after %s holds only for the value of that part', (write, met, unmet) => {
     expect([...met, ...unmet].filter((line) => applies(write, line))).toEqual(met);
+  });
+
+  test('is rejected until the upgrade is finalized, unlike one on a value', () => {
+    const errorAt = (of: Part | 'value', version: number) =>
+      tooNew(callOfCondition({ key: 'k', of, comparison: '=', operands: ['f', '1'] }), version);
+    const { partConditions } = FORMAT_OF;
+    expect(errorAt('field', partConditions - 1)).toContain(`needs version ${partConditions} of the cluster`);
+    expect([errorAt('field', partConditions), errorAt('value', partConditions - 1)]).toEqual([null, null]);
   });
 
   test('does not hold in an older log', () => {
