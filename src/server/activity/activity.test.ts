@@ -22,6 +22,19 @@ beforeEach(async () => {
   two = await connectTo(port);
 });
 
+test('a pause is logged unless it is short, or a recorded stall explains it', () => {
+  let now = 0;
+  const texts: unknown[] = [];
+  const logger = { info: (_: unknown, text?: unknown) => void texts.push(text), warn: () => {} };
+  const { stalls } = new Activity({ monotonic: () => now, wall: () => 0 }, logger);
+  stalls.addPause(100);
+  stalls.addEntry(7, 600);
+  stalls.addPause(610);
+  now += 700;
+  stalls.addPause(700);
+  expect(texts).toEqual(['this node was paused or blocked for 700 ms']);
+});
+
 test('a transaction of many fast commands that stalls the node is logged and counted once', () => {
   let now = 0;
   const warnings: unknown[] = [];

@@ -15,7 +15,10 @@ function start() {
     waited: () => total.idleMs,
     cpuUsage: () => total,
   };
-  const stalls = new Stalls(clock, { warn: (_fields: unknown, text?: unknown) => messages.push(text) });
+  const stalls = new Stalls(clock, {
+    info: () => {},
+    warn: (_fields: unknown, text?: unknown) => messages.push(text),
+  });
   const spend = (spent: Partial<typeof NOTHING>): void => {
     for (const [name, value] of Object.entries(spent)) total[name as keyof typeof total] += value;
   };

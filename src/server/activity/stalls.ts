@@ -41,10 +41,10 @@ export class Stalls {
   #longScript: { readonly ms: number; readonly at: number } | null = null;
   readonly cpu: CpuMonitor;
   readonly #clock: CpuClock;
-  readonly #logger: Pick<Logger, 'warn'> | null;
+  readonly #logger: Pick<Logger, 'info' | 'warn'> | null;
   #lastStallAt = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: CpuClock, logger: Pick<Logger, 'warn'> | null) {
+  constructor(clock: CpuClock, logger: Pick<Logger, 'info' | 'warn'> | null) {
     this.#clock = clock;
     this.#logger = logger;
     this.cpu = new CpuMonitor(clock);
@@ -91,12 +91,23 @@ export class Stalls {
 
   /** Records a slow entry, unless one of its requests was recorded. Only the leader knows their clients. */
   addEntry(index: number, ms: number): void {
-    if (ms < STALL_MS || this.#clock.monotonic() - this.#lastStallAt < ms) return;
+    if (!this.#isNewStall(ms)) return;
     this.#count(ms);
     this.#logger?.warn(
       { topic: 'stall', entry: index, ms: Math.round(ms) },
       this.#describe(`entry ${index}`, ms, 'the SLOWLOG of the leader that wrote it shows the requests'),
     );
+  }
+
+  /** Logs a time in which this node did not run, unless a recorded request or entry explains it. */
+  addPause(ms: number): void {
+    if (this.#isNewStall(ms))
+      this.#logger?.info({ topic: 'stall' }, `this node was paused or blocked for ${Math.round(ms)} ms`);
+  }
+
+  /** Whether the last `ms` are long enough for a stall, and none was recorded in them. */
+  #isNewStall(ms: number): boolean {
+    return ms >= STALL_MS && this.#clock.monotonic() - this.#lastStallAt >= ms;
   }
 
   #describe(work: string, ms: number, advice: string): string {

@@ -62,10 +62,9 @@ export class LeadershipLog {
     return this.#changes;
   }
 
-  /** Called after this process was paused for `ms`. Logs that, because not every pause changes the leader. */
+  /** Called after this process was paused for `ms`. */
   paused(ms: number, endedAt: number): void {
     this.#pause = { ms, endedAt };
-    this.#logger.info({ topic: 'stall' }, `this node was paused or blocked for ${Math.round(ms)} ms`);
   }
 
   /** Returns how much of the last `ms` this process was running, as far as its latest pause shows. */
