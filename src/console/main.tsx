@@ -10,6 +10,7 @@ import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import { hasCredentials, login, signIn, signOut, view } from './base/api.ts';
 import { hasCode } from './base/errors.ts';
 import { useLoad } from './base/use-load.ts';
+import { copyRealText } from './parts/clipboard.ts';
 import { Dialogs, valuesOf } from './parts/dialog.tsx';
 import { Pending, Problem } from './parts/widgets.tsx';
 import { Brand, Shell } from './shell.tsx';
@@ -103,4 +104,5 @@ function SignIn({ signedIn }: { signedIn: () => void }): VNode {
   );
 }
 
+document.addEventListener('copy', copyRealText);
 render(<App />, document.getElementById('app') as HTMLElement);

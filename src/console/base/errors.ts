@@ -30,3 +30,11 @@ export class NoResponse extends ApiError {
 export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
   return error instanceof ApiError && codes.includes(error.code);
 }
+
+/** Whether the request was rejected because the serving or the owning shard has not finalized an upgrade. */
+export function isTooNew(error: unknown): boolean {
+  return (
+    hasCode(error, 'version') ||
+    (error instanceof ApiError && /needs version \d+ of the cluster/.test(error.message))
+  );
+}

@@ -4,6 +4,7 @@ const INDENT_MAX = 20;
 const STRING = /"(?:\\.|[^"\\])*"/;
 const LAYOUT = new RegExp(String.raw`${STRING.source}|\{\}|\[\]|[{}[\],:]|\s+`, 'g');
 const STRING_OR_NUMBER = new RegExp(String.raw`${STRING.source}|-?\d[\d.eE+-]*`, 'g');
+const NAMES = new RegExp(String.raw`^\$(?:\.[^.[*]+|\[(?:${STRING.source}|'(?:\\.|[^'\\])*')\])*$`);
 /** A document stores the integers outside this range as floats. */
 const [INTEGER_MIN, INTEGER_MAX] = [-(2n ** 63n), 2n ** 64n - 1n];
 
@@ -42,4 +43,9 @@ export function rootedPath(path: string): string {
 
 export function memberPath(path: string, name: string): string {
   return `${path}["${name.replaceAll(/["\\]/g, '\\$&')}"]`;
+}
+
+/** Whether a rooted path has only names of members, so that no other change makes it match another value. */
+export function hasOnlyNames(path: string): boolean {
+  return NAMES.test(path);
 }

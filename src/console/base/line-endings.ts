@@ -25,7 +25,7 @@ export class LineEndings {
   readonly #earlier = new Map<number, readonly string[]>();
 
   constructor(text: string) {
-    this.#shown = text.replaceAll(ENDING, '\n');
+    this.#shown = withLineFeeds(text);
     this.#endings = endingsOf(text);
     const [first = '\n', other] = new Set(this.#endings);
     this.#typed = other === undefined ? first : '\n';
@@ -37,8 +37,13 @@ export class LineEndings {
 
   /** The text with its real line endings. */
   get text(): string {
-    let at = 0;
-    return this.#shown.replaceAll('\n', () => this.#endings[at++] ?? '\n');
+    return this.slice(0, Infinity);
+  }
+
+  /** Returns the text between two positions of the text area, with its real line endings. */
+  slice(start: number, end: number): string {
+    let at = endingsOf(this.#shown.slice(0, start)).length;
+    return this.#shown.slice(start, end).replaceAll('\n', () => this.#endings[at++] ?? '\n');
   }
 
   edit(shown: string, { start, end, inserted }: Edit): void {
@@ -77,6 +82,10 @@ export class LineEndings {
     if (endings.length !== before.length || endings.some((ending, at) => ending !== before[at]))
       this.#endings = endings;
   }
+}
+
+export function withLineFeeds(text: string): string {
+  return text.replaceAll(ENDING, '\n');
 }
 
 export function endingsOf(text: string): string[] {

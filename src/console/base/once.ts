@@ -2,10 +2,14 @@
  * Makes the write of a dialog run once, however often the user submits it. A request whose outcome is unknown
  * is kept, and the next attempt sends that very request again, with the same idempotency key.
  */
-import { ApiError, hasCode } from './errors.ts';
+import { ApiError, hasCode, isTooNew } from './errors.ts';
 
 /** The status of a command's own error, which is stored like any other reply. */
 const FINAL_STATUS = 400;
+/**
+ * The statuses that further retries would get too: no permission, past the horizon or read-only, and full.
+ */
+const LASTING_STATUSES: ReadonlySet<number> = new Set([403, 409, 507]);
 
 export interface Write {
   readonly path: string;
@@ -40,7 +44,7 @@ export class Once {
     this.#channel = channel;
   }
 
-  /** Whether the last write may have been applied. No other one is sent until that is known. */
+  /** Whether the last write may have been applied. No other one is sent while a retry can find out. */
   get isUndecided(): boolean {
     return this.#undecided !== null;
   }
@@ -64,11 +68,25 @@ export class Once {
       this.#undecided = null;
       return response;
     } catch (error) {
-      // A retry that is turned away, as for want of a leader, says nothing about the earlier attempts.
-      const isDecided =
-        error instanceof ApiError && (isRetry ? error.status === FINAL_STATUS : !error.isUndecided);
-      this.#undecided = isDecided ? null : write;
+      this.#undecided = write;
+      if (!(error instanceof ApiError)) throw error;
+      if (isRetry ? decidesAllAttempts(error) : !error.isUndecided) this.#undecided = null;
+      else if (LASTING_STATUSES.has(error.status)) {
+        this.#undecided = null;
+        throw new Error(
+          `The change may have been applied, and a retry can’t find out (${error.code}). Check before you repeat it.`,
+          { cause: error },
+        );
+      }
       throw error;
     }
   }
+}
+
+/**
+ * A retry that is turned away, as for want of a leader, says nothing about the earlier attempts. But what is
+ * too new now was too new before, because the version of a cluster never falls.
+ */
+function decidesAllAttempts(error: ApiError): boolean {
+  return error.status === FINAL_STATUS || hasCode(error, 'APPLIED') || isTooNew(error);
 }

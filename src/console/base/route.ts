@@ -41,11 +41,26 @@ export function changeParams(name: string, changes: Params, mode?: 'replace'): v
   if (place.name === name) navigate(linkTo(name, { ...place.params, ...changes }), mode);
 }
 
+/** Returns whether the user may leave. If not, the guard may call `go` later to complete the navigation. */
+type Guard = (go: () => void) => boolean;
+
+const guards = new Set<Guard>();
+
+/** Asks the guard before the page follows the user to another URL. Returns the function that removes it. */
+export function guardRoute(guard: Guard): () => void {
+  guards.add(guard);
+  return () => void guards.delete(guard);
+}
+
 /** Follows the URL, and selects its database. */
 export function useRoute(): Route {
   const [place, setRoute] = useState(enter);
   useLayoutEffect(() => {
-    const follow = (): void => setRoute(enter());
+    const follow = ({ isTrusted, oldURL }: HashChangeEvent): void => {
+      // The page's own events, such as that of a delayed search, are not trusted.
+      if (!isTrusted || [...guards].every((guard) => guard(() => history.back()))) setRoute(enter());
+      else history.pushState(null, '', oldURL);
+    };
     addEventListener('hashchange', follow);
     return () => removeEventListener('hashchange', follow);
   }, []);

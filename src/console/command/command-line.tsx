@@ -42,14 +42,14 @@ export function CommandLine({ session }: { session: Session }): VNode {
     [],
   );
   const confirm = useContext(Confirm);
-  const [, redraw] = useState({});
+  const [revision, redraw] = useState({});
   const log = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     exchanges.onChange = () => redraw({});
   }, []);
   useLayoutEffect(() => {
     log.current?.scrollTo(0, log.current.scrollHeight);
-  });
+  }, [revision, loaded.data]);
   if (loaded.data === undefined) return <Pending of={loaded} />;
   const { hints, local, manyKeys } = loaded.data;
 

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Hints } from '../../server/commands/hints.ts';
+import { isComposing, LITERAL } from '../parts/typing.ts';
 import { exchanges } from './exchanges.ts';
 
 /** Longer lines get no hints. */
@@ -41,9 +42,9 @@ export function Prompt({
   const hint = hints.hint(hinted);
 
   const pressed = (event: KeyboardEvent): void => {
-    const { key, shiftKey, isComposing } = event;
+    const { key, shiftKey } = event;
     const completion = commonStart(candidates);
-    if (isComposing) return;
+    if (isComposing(event)) return;
     // With nothing to complete, Tab moves the focus as usual.
     if (key === 'Tab' && !shiftKey && completion.length > word.length)
       setLine(line.slice(0, -word.length) + completion);
@@ -79,9 +80,7 @@ export function Prompt({
             ref={input}
             aria-label="Command"
             aria-describedby="hint"
-            autocomplete="off"
-            autocapitalize="off"
-            spellcheck={false}
+            {...LITERAL}
             value={line}
             onInput={({ currentTarget }) => setLine(currentTarget.value)}
             onKeyDown={pressed}

@@ -86,7 +86,7 @@ function Elements({
           {rows.map(([name = '', ...rest], at) => {
             const isTooLong = (rest[0]?.length ?? 0) > PART_BYTES;
             const label = shown(name, LABEL_BYTES);
-            const element = { facts: seen, type, rows, at };
+            const element = { facts: seen, type, rows, at, sought };
             const expiresAt = expiryTimes[at] ?? null;
             return (
               <tr key={name}>

@@ -4,13 +4,14 @@ import { useState } from 'preact/hooks';
 import { command } from '../base/api.ts';
 import { bytesOf, type JsonBytes, jsonOf, shown } from '../base/bytes.ts';
 import { count, size } from '../base/format.ts';
-import { exactJson, indented, memberPath, rootedPath } from '../base/json-text.ts';
+import { exactJson, hasOnlyNames, indented, memberPath, rootedPath } from '../base/json-text.ts';
 import { mayChange } from '../base/permissions.ts';
 import { useLoad } from '../base/use-load.ts';
 import type { FormValues } from '../parts/dialog.tsx';
+import { LITERAL } from '../parts/typing.ts';
 import { Pending, Value } from '../parts/widgets.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
-import type { Place } from './store.ts';
+import type { Place, SeenPart } from './store.ts';
 import type { KeyFacts, Offer, OfferedChange } from './types.ts';
 
 /** Values that take more memory than this are not fetched. It can be 50 times the length of their text. */
@@ -39,25 +40,32 @@ async function matchesAt({ database, key }: Place, path: string): Promise<Matche
 const jsonIn = (values: FormValues): string => exactJson(bytesIn(values, 'Value'));
 const nameOf = (path: string): string => (path === ROOT ? 'the document' : shown(path));
 
-function editing(seen: Place, path: string, value: string): OfferedChange {
+function matchAt(seen: Place, path: string, value: string): SeenPart {
   async function read(): Promise<string | null> {
     const { matches, json } = await matchesAt(seen, path);
     if (matches > 1) throw new Error('The path matches several values by now; nothing was written.');
     if (matches === 0) return null;
     return json ?? '(too large to show)';
   }
+  return { value, condition: { path: jsonOf(path), value: jsonOf(value) }, read };
+}
+
+function editing(seen: Place, path: string, value: string): OfferedChange {
   return {
     title: `Edit ${nameOf(path)}`,
     body: <BytesField name="Value" bytes={indented(value) ?? value} />,
     verb: 'Save',
     calls: (values) => [['JSON.SET', seen.key, path, jsonIn(values)]],
-    parts: [{ value, condition: { path: jsonOf(path), value: jsonOf(value) }, read }],
+    parts: [matchAt(seen, path, value)],
     ifNothing: 'The path does not exist any more; nothing was written.',
     done: 'The document is saved.',
   };
 }
 
-function addition({ key }: Place, path: string, isArray: boolean): OfferedChange {
+/** `value`: the array or object at the path. */
+function addition(seen: Place, path: string, value: string): OfferedChange {
+  const { key } = seen;
+  const isArray = value.startsWith('[');
   return {
     title: `Add to ${nameOf(path)}`,
     body: (isArray ? ['Value'] : ['Member', 'Value']).map((name) => <BytesField name={name} />),
@@ -67,6 +75,7 @@ function addition({ key }: Place, path: string, isArray: boolean): OfferedChange
         ? ['JSON.ARRAPPEND', key, path, jsonIn(values)]
         : ['JSON.SET', key, memberPath(path, bytesIn(values, 'Member')), jsonIn(values), 'NX'],
     ],
+    parts: hasOnlyNames(path) ? [] : [matchAt(seen, path, value)],
     ifNothing: isArray ? 'The array is gone.' : 'This member exists already, or its object is gone.',
     done: 'The element is added.',
   };
@@ -93,10 +102,12 @@ export function DocumentView({ facts, offer }: { facts: KeyFacts; offer: Offer }
           class="data grow"
           aria-label="Path"
           placeholder="A path, such as $.items[0], then Enter"
-          autocomplete="off"
+          {...LITERAL}
           onChange={({ currentTarget }) => setPath(rootedPath(bytesOf(currentTarget.value.trim())))}
         />
-        {mayAdd && <button onClick={() => offer(seen, addition(seen, path, isArray))}>Add element</button>}
+        {mayAdd && only !== null && (
+          <button onClick={() => offer(seen, addition(seen, path, only))}>Add element</button>
+        )}
         {editable !== null && editable.length <= PART_BYTES && (
           <button class="primary" onClick={() => offer(seen, editing(seen, path, editable))}>
             Edit

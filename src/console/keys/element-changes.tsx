@@ -3,8 +3,8 @@ import { escaped, shown } from '../base/bytes.ts';
 import type { FormValues } from '../parts/dialog.tsx';
 import { Escaped } from '../parts/widgets.tsx';
 import { BytesField, bytesIn } from './fields.tsx';
-import { followMoved, witnessesOf } from './lists.ts';
-import type { Change, Resolution } from './store.ts';
+import { followMoved, looksUnique, witnessesOf } from './lists.ts';
+import { type Change, type Resolution, type SeenPart, wholeKey } from './store.ts';
 import { type CollectionType, type KeyFacts, type OfferedChange, type Row, typeName } from './types.ts';
 
 export const CELL_BYTES = 200;
@@ -16,6 +16,8 @@ export interface SeenElement {
   readonly type: CollectionType;
   readonly rows: readonly Row[];
   readonly at: number;
+  /** The text of the search that has found the rows; empty without one. */
+  readonly sought: string;
 }
 
 export function addition(
@@ -75,16 +77,16 @@ export function removal(element: SeenElement): OfferedChange {
  * Makes the calls depend on the element's value, if it can have another. `replacement`: see `followMoved`.
  */
 function comparing(
-  { facts, type: { cell }, rows, at }: SeenElement,
+  { facts, type: { cell }, rows, at, sought }: SeenElement,
   calls: Change['calls'],
   replacement: ((values: FormValues) => string) | null,
 ): Change {
   if (cell === undefined) return { calls };
-  const isList = facts.type === 'list';
-  const seen = isList ? witnessesOf(rows, at) : rows.slice(at, at + 1);
-  const parts = seen.map(([name = '', value = '']) => cell.seen(facts, name, value));
-  if (!isList) return { calls, parts };
-  const [index, value = ''] = rows[at] ?? [];
+  const partOf = ([name = '', value = '']: Row): SeenPart => cell.seen(facts, name, value);
+  const row = rows[at] ?? [];
+  if (facts.type !== 'list') return { calls, parts: [partOf(row)] };
+  const parts = witnessesOf(rows, at, facts.length, sought)?.map(partOf) ?? [partOf(row), wholeKey(facts)];
+  const [index, value = ''] = row;
   const atIndex = (current: string | null): Resolution =>
     current === null
       ? { message: `The list no longer has an index ${index}; nothing was written.`, current, anyway: null }
@@ -95,7 +97,7 @@ function comparing(
         };
   // An equal value elsewhere is no evidence that this element has moved there.
   const moved = (): Promise<Resolution | null> | null =>
-    parts.length === 1 ? followMoved(facts, value, replacement) : null;
+    looksUnique(rows, at) ? followMoved(facts, value, replacement) : null;
   return { calls, parts, resolve: async (current) => (await moved()) ?? atIndex(current) };
 }
 

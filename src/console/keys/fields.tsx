@@ -4,7 +4,9 @@ import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { visible } from '../base/bytes.ts';
 import { endingsOf, LineEndings } from '../base/line-endings.ts';
 import { type NotationName, notationOf, NOTATIONS } from '../base/notations.ts';
+import { rememberCopy, textIn } from '../parts/clipboard.ts';
 import type { FormValues } from '../parts/dialog.tsx';
+import { isComposing, LITERAL } from '../parts/typing.ts';
 
 /** Values longer than this are shown in parts, and can't be edited. */
 export const PART_BYTES = 65_536;
@@ -29,7 +31,11 @@ export function BytesField({ name, bytes: initial = '' }: { name: string; bytes?
   useLayoutEffect(() => area.current?.setCustomValidity(bytes === null ? hint : ''));
 
   const inserts = (data: DataTransfer | null): void => {
-    edit.current.inserted = data?.getData('text/plain') ?? '';
+    edit.current.inserted = textIn(data);
+  };
+  const onCopy = ({ currentTarget }: { currentTarget: HTMLTextAreaElement }): void => {
+    const { selectionStart: start, selectionEnd: end } = currentTarget;
+    if (start < end) rememberCopy(lines.slice(start, end));
   };
   const onInput = ({ currentTarget, inputType }: TargetedInputEvent<HTMLTextAreaElement>): void => {
     const { value, selectionStart, selectionEnd: end } = currentTarget;
@@ -41,7 +47,7 @@ export function BytesField({ name, bytes: initial = '' }: { name: string; bytes?
     setEditor({ notation, lines });
   };
   const onKeyDown = (event: TargetedKeyboardEvent<HTMLTextAreaElement>): void => {
-    if (isLong || event.key !== 'Enter' || event.shiftKey || event.isComposing) return;
+    if (isLong || event.key !== 'Enter' || event.shiftKey || isComposing(event)) return;
     event.preventDefault();
     event.stopPropagation();
     event.currentTarget.form?.requestSubmit();
@@ -55,11 +61,13 @@ export function BytesField({ name, bytes: initial = '' }: { name: string; bytes?
         ref={area}
         class="data"
         rows={isLong ? 8 : 1}
-        spellcheck={false}
-        autocapitalize="off"
+        {...LITERAL}
         aria-describedby={`${id}-remarks`}
         value={lines.shown}
         onBeforeInput={({ currentTarget }) => (edit.current.start = currentTarget.selectionStart)}
+        onCopy={onCopy}
+        onCut={onCopy}
+        onDragStart={onCopy}
         onPaste={({ clipboardData }) => inserts(clipboardData)}
         onDrop={({ dataTransfer }) => inserts(dataTransfer)}
         onInput={onInput}

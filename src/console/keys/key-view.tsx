@@ -14,7 +14,7 @@ import { ConsumerGroups } from './consumer-groups.tsx';
 import { DocumentView } from './document-view.tsx';
 import { Expiry, newTtl, noTtl } from './expiry.tsx';
 import { BytesField, PART_BYTES } from './fields.tsx';
-import { ForcedRelease, LeaseLink, LockView } from './lock-view.tsx';
+import { ForcedRelease, LeaseLink, LockView, sameHolders, useLock } from './lock-view.tsx';
 import { renaming } from './rename.ts';
 import { changing, type Place, type SeenKey, versionsOf } from './store.ts';
 import { StringView } from './string-view.tsx';
@@ -26,12 +26,10 @@ const HEADING_BYTES = 200;
 /** A key with a longer name is not polled. */
 const POLLED_NAME_BYTES_MAX = 4096;
 
-type Sighting = SeenKey & Pick<KeyFacts, 'version'>;
-
 /**
  * Sends the commands one at a time: with a key name of megabytes, concurrent requests would stall the node.
  */
-async function factsOf(seen: Sighting): Promise<KeyFacts> {
+async function factsOf(seen: SeenKey): Promise<KeyFacts> {
   const { database, key } = seen;
   const read = <Result,>(...words: string[]): Promise<Result> => command([...words, key], database);
   const { commands: denied } = await view('denied', { key }, database);
@@ -48,7 +46,7 @@ async function factsOf(seen: Sighting): Promise<KeyFacts> {
   return { ...seen, type, length, expiresAt, bytes, lease, denied };
 }
 
-async function see(place: Place): Promise<Sighting> {
+async function see(place: Place): Promise<SeenKey> {
   try {
     return { ...place, ...(await versionsOf(place)) };
   } catch (error) {
@@ -103,6 +101,7 @@ export function KeyView({
   useEffect(() => heading.current?.focus(), []);
   const facts = loaded.data;
   const isLock = facts?.type === LOCK;
+  const lock = useLock(isLock ? facts : null);
   const collection = COLLECTIONS[facts?.type ?? ''];
   const ask = ({ database, key }: Place, { act, ...dialog }: DialogOptions): void =>
     confirm({
@@ -140,13 +139,14 @@ export function KeyView({
         return 'The key is renamed.';
       }),
     });
+  const deletion = { calls: () => [['DEL', name]] };
   const remove = (seen: SeenKey): void =>
     ask(seen, {
       title: 'Delete this key?',
       body: isLock && <ForcedRelease />,
       verb: 'Delete',
       danger: true,
-      act: changing(seen, { calls: () => [['DEL', name]] }, async () => {
+      act: changing(seen, isLock ? sameHolders(seen, lock.data, deletion) : deletion, async () => {
         setOpen(null);
         changed();
         return 'The key is deleted.';
@@ -222,7 +222,7 @@ export function KeyView({
           ) : facts.type === DOCUMENT ? (
             <DocumentView facts={facts} offer={offer} />
           ) : isLock ? (
-            <LockView facts={facts} />
+            <LockView loaded={lock} />
           ) : facts.type === BLOOM ? (
             <p class="empty">
               A Bloom filter can’t list its elements. Query it with BF.EXISTS on the command line.

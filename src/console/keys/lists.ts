@@ -17,17 +17,31 @@ export function removalAt(key: string, index: string): Call[] {
   ];
 }
 
+type Rows = readonly (readonly string[])[];
+
+/** Whether no other row has the value of the one `at`. */
+export function looksUnique(rows: Rows, at: number): boolean {
+  return rows.filter(([, value]) => value === rows[at]?.[1]).length === 1;
+}
+
 /**
  * Returns the rows that must be unchanged for the one `at` to be the element that the user saw: itself, and
- * if its value is repeated, the rest of its run and the elements on either side.
+ * if its value is repeated, the rest of its run and the elements on either side. `null` if the run may go on
+ * beyond the rows, as at the edge of a page. `sought`: the text of the search that has found them, if any.
  */
-export function witnessesOf<Row extends readonly string[]>(rows: readonly Row[], at: number): Row[] {
-  const isEqual = (row: Row | undefined): boolean => row !== undefined && row[1] === rows[at]?.[1];
-  if (rows.filter(isEqual).length === 1) return rows.slice(at, at + 1);
-  let [from, to] = [at, at];
-  while (isEqual(rows[from])) from -= 1;
-  while (isEqual(rows[to])) to += 1;
-  return [...rows.slice(at, to + 1), ...rows.slice(Math.max(0, from), at)];
+export function witnessesOf(rows: Rows, at: number, length: number, sought: string): Rows | null {
+  const row = rows[at] ?? [];
+  const [index, value] = row;
+  const isUnique = looksUnique(rows, at);
+  // A search for a value covers the whole list.
+  if (isUnique && sought !== '' && sought === value) return [row];
+  const values = new Map(rows.map((each) => [Number(each[0]), each[1]]));
+  let [from, to] = [Number(index), Number(index)];
+  while (values.get(from) === value) from -= 1;
+  while (values.get(to) === value) to += 1;
+  if ((from >= 0 && !values.has(from)) || (to < length && !values.has(to))) return null;
+  if (isUnique) return [row];
+  return [row, ...rows.filter((each) => each !== row && Number(each[0]) >= from && Number(each[0]) <= to)];
 }
 
 /**

@@ -1,12 +1,12 @@
 /** A lock: its holders, and its queue in the order in which it will be served. */
 import type { VNode } from 'preact';
 import { command } from '../base/api.ts';
-import { bytesOf, type JsonBytes, shown } from '../base/bytes.ts';
+import { bytesOf, type JsonBytes, jsonOf, shown } from '../base/bytes.ts';
 import { count } from '../base/format.ts';
 import { linkTo } from '../base/route.ts';
-import { useLoad } from '../base/use-load.ts';
+import { type Loaded, useLoad } from '../base/use-load.ts';
 import { Fact, Pending, Table } from '../parts/widgets.tsx';
-import type { KeyFacts } from './types.ts';
+import { type Change, type Place, type SeenKey, type SeenPart, wholeKey } from './store.ts';
 
 const CLAIMS_MAX = 100;
 
@@ -25,11 +25,43 @@ export interface LockInfo {
   readonly waiters: readonly Claim[];
 }
 
-export function LockView({ facts }: { facts: KeyFacts }): VNode {
-  const loaded = useLoad(
-    () => command<LockInfo | null>(['KVORUM.LOCKINFO', facts.key, 'COUNT', `${CLAIMS_MAX}`]),
-    [facts],
-  );
+function lockAt({ database, key }: Place): Promise<LockInfo | null> {
+  return command(['KVORUM.LOCKINFO', key, 'COUNT', `${CLAIMS_MAX}`], database);
+}
+
+/** `seen` is `null` if the key is no lock. */
+export function useLock(seen: SeenKey | null): Loaded<LockInfo | null> {
+  return useLoad(async () => seen && lockAt(seen), [seen]);
+}
+
+/**
+ * Makes a change depend on the holders on the screen, because a lock stays the same key when it is handed
+ * over. `lock` is missing if they are not shown.
+ */
+export function sameHolders(seen: SeenKey, lock: LockInfo | null | undefined, change: Change): Change {
+  return {
+    ...change,
+    parts: [lock ? holdersOf(seen, lock) : wholeKey(seen)],
+    resolve: () => ({
+      message: 'The lock may have another holder by now; nothing was written.',
+      current: null,
+      anyway: change,
+    }),
+  };
+}
+
+function holdersOf(place: Place, lock: LockInfo): SeenPart {
+  const tokensOf = (info: LockInfo | null): string => info?.holders.map(({ token }) => token).join() ?? '';
+  // A token does not rule out further holders of a semaphore.
+  const token = lock.limit === 1 ? lock.holders[0]?.token : undefined;
+  return {
+    value: tokensOf(lock),
+    condition: token === undefined ? null : { lock: jsonOf(place.key), token },
+    read: async () => tokensOf(await lockAt(place)),
+  };
+}
+
+export function LockView({ loaded }: { loaded: Loaded<LockInfo | null> }): VNode {
   if (!loaded.data) return <Pending of={loaded} />;
   const { limit, holders, waiting, waiters } = loaded.data;
   return (

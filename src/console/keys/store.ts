@@ -5,7 +5,7 @@
  */
 import { command, readOnly } from '../base/api.ts';
 import { type JsonBytes, jsonOf } from '../base/bytes.ts';
-import { hasCode } from '../base/errors.ts';
+import { hasCode, isTooNew } from '../base/errors.ts';
 import type { Once, Write } from '../base/once.ts';
 import { type Act, Conflict, type FormValues } from '../parts/dialog.tsx';
 import { PART_BYTES } from './fields.tsx';
@@ -16,9 +16,11 @@ export const EXISTS = 'A key of this name exists already.';
 export const OVERTAKEN = 'The key changes too quickly for this; nothing was written. Try again.';
 const GONE = 'The key does not exist any more; nothing was written.';
 const REPLACED = 'Another client has deleted this key, and created a new one; nothing was written.';
+const CHANGED_SOMEWHERE =
+  'Another client has changed this key, and you are not allowed to check which part; nothing was written.';
 
 export type Call = readonly string[];
-/** A condition of `POST /v1/transaction`, without its key. */
+/** A condition of `POST /v1/transaction`, without its key unless it is on a `lock`. */
 export type Condition = Readonly<Record<string, JsonBytes | number | boolean>>;
 
 export interface Place {
@@ -33,13 +35,16 @@ export interface Versions {
   readonly createVersion: number;
 }
 
-export type SeenKey = Place & Pick<Versions, 'createVersion'>;
+export interface SeenKey extends Place, Pick<Versions, 'createVersion'> {
+  /** Read before anything else that is shown. 0 if the key is missing; `null` if the user may not ask. */
+  readonly version: number | null;
+}
 
 /** A part of a key, as the user saw it. */
 export interface SeenPart {
   readonly value: string;
-  /** Holds while the part has that value. */
-  readonly condition: Condition;
+  /** Holds while the part has that value; `null` if only the page can compare it. */
+  readonly condition: Condition | null;
   /** Resolves to the present value; `null` if the part is missing. */
   readonly read: () => Promise<string | null>;
 }
@@ -73,7 +78,7 @@ export function transactionOf(
   calls: readonly Call[],
 ): Write {
   const body = {
-    if: conditions.map((condition) => ({ key: jsonOf(key), ...condition })),
+    if: conditions.map((condition) => ('lock' in condition ? condition : { key: jsonOf(key), ...condition })),
     // oxlint-disable-next-line unicorn/no-thenable -- the field of the API
     then: calls.map((call) => call.map(jsonOf)),
   };
@@ -83,6 +88,16 @@ export function transactionOf(
 export async function versionsOf({ database, key }: Place): Promise<Versions> {
   const versions = await readOnly(command<Versions | null>(['KVORUM.VERSION', key], database));
   return versions ?? { version: 0, createVersion: 0 };
+}
+
+/** The whole key as a part, for a change whose target nothing smaller identifies. */
+export function wholeKey(seen: SeenKey): SeenPart {
+  const version = seen.version ?? 0;
+  return {
+    value: `${version}`,
+    condition: { version },
+    read: async () => `${(await versionsOf(seen)).version}`,
+  };
 }
 
 export function sameKey({ createVersion }: SeenKey): Condition {
@@ -110,33 +125,47 @@ export async function createKey(once: Once, place: Place, call: Call): Promise<v
 export function changing(seen: SeenKey, change: Change, done: () => Promise<string>): Act {
   const { parts = [], ifNothing, resolve = (current) => overwriting(change, current) } = change;
 
+  /** Resolves to `null` if no part has changed. */
+  async function conflictAt(version: number): Promise<Resolution | null> {
+    try {
+      const values = await readOnly(Promise.all(parts.map(({ read }) => read())));
+      return parts.every(({ value }, at) => value === values[at]) ? null : await resolve(values[0] ?? null);
+    } catch (error) {
+      if (!hasCode(error, 'NOPERM')) throw error;
+      return version === seen.version ? null : { ...overwriting(change, null), message: CHANGED_SOMEWHERE };
+    }
+  }
+
   /** Rejects if what the user saw has changed. Otherwise resolves to a version at which it had not. */
   async function compare(): Promise<number> {
     const version = await requireSameKey(seen, (key) => changing(key, change, done));
-    const values = await readOnly(Promise.all(parts.map(({ read }) => read())));
-    if (parts.every(({ value }, at) => value === values[at])) return version;
-    const { message, current, anyway } = await resolve(values[0] ?? null);
+    const conflict = await conflictAt(version);
+    if (conflict === null) return version;
+    const { message, current, anyway } = conflict;
     if (anyway === null) throw new Error(message);
     throw new Conflict(message, current?.slice(0, PART_BYTES) ?? null, changing(seen, anyway, done));
   }
 
   return async (values, once) => {
     const calls = change.calls(values);
-    // The node compares no value that is too long to send back, and no element before an upgrade is
-    // finalized. The page then compares, and the write depends on the version at which it did.
-    let pageCompares = parts.some(({ value }) => value.length > PART_BYTES);
+    // The node compares no value that is too long to send back, no element before an upgrade is finalized,
+    // and nothing that the user may not read. The page then compares, and the write depends on the version at
+    // which it did.
+    let pageCompares = parts.some(({ value, condition }) => condition === null || value.length > PART_BYTES);
     const prepare = async (): Promise<Write> =>
       transactionOf(
         seen,
         pageCompares
           ? [{ version: await compare() }]
-          : [sameKey(seen), ...parts.map((part) => part.condition)],
+          : [sameKey(seen), ...parts.map(({ condition }) => condition).filter((each) => each !== null)],
         calls,
       );
+    const mayFallBack = (error: unknown): boolean =>
+      !pageCompares && (isTooNew(error) || hasCode(error, 'NOPERM'));
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
       const outcome = await once
         .send<Outcome>(prepare)
-        .catch((error: unknown) => (hasCode(error, 'version') ? null : Promise.reject(error)));
+        .catch((error: unknown) => (mayFallBack(error) ? null : Promise.reject(error)));
       if (outcome?.succeeded === true) {
         const [reply = null] = outcome.results.slice(0, 1).flat();
         if (ifNothing !== undefined && (reply === 0 || reply === -1 || reply === null))

@@ -14,8 +14,6 @@ const TIME_MS_MIN = Date.UTC(2000, 0);
 export type Row = readonly string[];
 
 export interface KeyFacts extends SeenKey {
-  /** Read before anything else that is shown. 0 if the key is missing; `null` if the user may not ask. */
-  readonly version: number | null;
   readonly type: string;
   /** The number of elements, or for a string the number of bytes. */
   readonly length: number;

@@ -38,9 +38,10 @@ export async function findLease(id: string): Promise<Lease[]> {
   return (await leasesAfter(Number(id) - 1, 1)).filter((lease) => lease.id === Number(id));
 }
 
-/** `owner` is `null` if it is not known. */
+/** `owner` is `null` if it is not known, and so may be the user. */
 export function mayRevoke(session: Session, owner: string | null): boolean {
-  return may(session, 'kvorum.lease|kill') || (owner === session.user && may(session, 'kvorum.lease|revoke'));
+  const mayOwn = owner === null || owner === session.user;
+  return may(session, 'kvorum.lease|kill') || (mayOwn && may(session, 'kvorum.lease|revoke'));
 }
 
 /** Returns the dialog that revokes a lease. It names the lease's locks among those that are `listed`. */
@@ -57,11 +58,15 @@ export function revocationOf(
     danger: true,
     async act(_values, once) {
       // Only KILL is audited: REVOKE is how every client ends its own leases.
-      const body = ['KVORUM.LEASE', may(session, 'kvorum.lease|kill') ? 'KILL' : 'REVOKE', `${id}`];
+      const kills = may(session, 'kvorum.lease|kill');
+      const body = ['KVORUM.LEASE', kills ? 'KILL' : 'REVOKE', `${id}`];
       const { result } = await once
         .send<{ result: number }>(() => ({ path: 'v1/command', body, database: 0 }))
         .finally(changed);
-      return result === 1 ? 'The lease is revoked.' : 'The lease had ended already.';
+      if (result === 1) return 'The lease is revoked.';
+      return kills
+        ? 'The lease had ended already.'
+        : 'Nothing is revoked: the lease has ended, or is not yours.';
     },
   };
 }

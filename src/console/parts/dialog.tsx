@@ -11,12 +11,15 @@
 import { type ComponentChildren, type Context, createContext, type VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { writeChannel } from '../base/api.ts';
+import { hasCode } from '../base/errors.ts';
 import { Once } from '../base/once.ts';
 import { Draft, useLeaving } from './draft.ts';
 import { keepFocus } from './focus.ts';
+import { isComposing } from './typing.ts';
 import { Problem, Value } from './widgets.tsx';
 
 const NOTE_MS = 8000;
+const REPLY_NOT_KEPT = 'The write has run, but its reply was not kept. Check the result.';
 
 /** Returns the text in the field of this name. */
 export type FormValues = (name: string) => string;
@@ -132,7 +135,7 @@ function Dialog(props: {
     draft.current = form.current && new Draft(form.current);
     // A browser lets a page refuse only some requests to close a dialog, but it can always take the key.
     const onKeyDown = (event: KeyboardEvent): void => {
-      if (event.key !== 'Escape' || event.isComposing || dialog.current?.open !== true) return;
+      if (event.key !== 'Escape' || isComposing(event) || dialog.current?.open !== true) return;
       event.preventDefault();
       cancel();
     };
@@ -144,6 +147,8 @@ function Dialog(props: {
     else if (hasDraft()) dialog.current?.close();
     else close();
   }, [isHidden]);
+  const { isUndecided } = once;
+  useLayoutEffect(() => (isUndecided && form.current ? lockFields(form.current) : undefined), [isUndecided]);
   useLeaving(hasDraft, close, (afterwards) => setQuestion({ afterwards }));
 
   const submit = async (act: Act): Promise<void> => {
@@ -159,7 +164,12 @@ function Dialog(props: {
     setError(undefined);
     setQuestion(null);
     try {
-      done(await attempt.current());
+      const note = await attempt
+        .current()
+        .catch((failure: unknown) =>
+          hasCode(failure, 'APPLIED') ? REPLY_NOT_KEPT : Promise.reject(failure),
+        );
+      done(note);
       close();
     } catch (failure) {
       if (closing.signal.aborted) done(`Failed: ${(failure as Error).message}`);
@@ -178,9 +188,10 @@ function Dialog(props: {
       <form
         ref={form}
         class="stack"
-        onKeyDown={({ key, ctrlKey, metaKey, currentTarget }) =>
-          key === 'Enter' && (ctrlKey || metaKey) && currentTarget.requestSubmit()
-        }
+        onKeyDown={(event) => {
+          if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && !isComposing(event))
+            event.currentTarget.requestSubmit();
+        }}
         // What is typed now would not be sent.
         onBeforeInput={(event) => busy && event.preventDefault()}
         onSubmit={(event) => {
@@ -192,10 +203,8 @@ function Dialog(props: {
           <h2>{options.title}</h2>
           {options.subject && <p>{options.subject}</p>}
         </hgroup>
-        <fieldset class="stack" disabled={once.isUndecided}>
-          {options.body}
-        </fieldset>
-        <Problem error={error}>{once.isUndecided && 'Retry finds out, and does not apply it twice.'}</Problem>
+        {options.body}
+        <Problem error={error}>{isUndecided && 'Retry finds out, and does not apply it twice.'}</Problem>
         {error instanceof Conflict && error.current !== null && (
           <div>
             <h3>Stored now</h3>
@@ -204,6 +213,7 @@ function Dialog(props: {
         )}
         {question !== null ? (
           <Question
+            isSent={busy || isUndecided}
             keep={() => {
               setQuestion(null);
               form.current?.querySelector<HTMLElement>('textarea, input:not([type=hidden])')?.focus();
@@ -224,7 +234,7 @@ function Dialog(props: {
               </button>
             )}
             <button key="submit" class={options.danger ? 'primary danger' : 'primary'} aria-disabled={busy}>
-              {busy ? 'Working…' : once.isUndecided ? 'Retry' : options.verb}
+              {busy ? 'Working…' : isUndecided ? 'Retry' : options.verb}
             </button>
           </div>
         )}
@@ -233,19 +243,42 @@ function Dialog(props: {
   );
 }
 
-function Question({ keep, discard }: { keep: () => void; discard: () => void }): VNode {
+/** Returns the function that unlocks them. Text is only read-only, so that a draft can still be copied. */
+function lockFields(form: HTMLFormElement): () => void {
+  const texts = form.querySelectorAll('textarea, input');
+  const choices = form.querySelectorAll('select[name], [type=checkbox]');
+  const setLocked = (isLocked: boolean): void => {
+    for (const field of texts) field.toggleAttribute('readonly', isLocked);
+    for (const field of choices) field.toggleAttribute('disabled', isLocked);
+  };
+  setLocked(true);
+  return () => setLocked(false);
+}
+
+/** `isSent`: the draft is in a write whose outcome is not known, so it is too late to discard it. */
+function Question({
+  isSent,
+  keep,
+  discard,
+}: {
+  isSent: boolean;
+  keep: () => void;
+  discard: () => void;
+}): VNode {
   const safe = useRef<HTMLButtonElement>(null);
   useLayoutEffect(() => safe.current?.focus(), []);
   return (
     <div class="row end">
       <strong class="grow" role="alert">
-        Discard what you have entered?
+        {isSent
+          ? 'The change may still be applied if you close this dialog.'
+          : 'Discard what you have entered?'}
       </strong>
       <button type="button" class="danger" onClick={discard}>
-        Discard
+        {isSent ? 'Close anyway' : 'Discard'}
       </button>
       <button type="button" class="primary" ref={safe} onClick={keep}>
-        Keep editing
+        {isSent ? 'Keep open' : 'Keep editing'}
       </button>
     </div>
   );

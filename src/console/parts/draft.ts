@@ -1,5 +1,6 @@
 /** What the user has entered into a dialog, and the ways in which leaving the page would lose it. */
 import { useLayoutEffect } from 'preact/hooks';
+import { guardRoute } from '../base/route.ts';
 
 /** Secrets and typed confirmations are not worth a question. */
 const DRAFT_FIELDS = 'input[name]:not([type=password], [data-confirms])';
@@ -41,19 +42,21 @@ export class Draft {
  * and `ask` gets the function that completes the navigation. The browser itself asks before it unloads.
  */
 export function useLeaving(hasDraft: () => boolean, leave: () => void, ask: (go: () => void) => void): void {
+  useLayoutEffect(
+    () =>
+      guardRoute((go) => {
+        const mayLeave = !hasDraft();
+        if (mayLeave) leave();
+        else ask(go);
+        return mayLeave;
+      }),
+    [],
+  );
   useLayoutEffect(() => {
-    const controller = new AbortController();
-    // Capturing runs before the router, which then finds the URL unchanged.
-    const options = { capture: true, signal: controller.signal };
-    const onHashChange = ({ isTrusted, oldURL }: HashChangeEvent): void => {
-      // The page's own events, such as that of a delayed search, are not trusted.
-      if (!isTrusted) return;
-      if (!hasDraft()) return leave();
-      history.pushState(null, '', oldURL);
-      ask(() => history.back());
+    const onBeforeUnload = (event: Event): void => {
+      if (hasDraft()) event.preventDefault();
     };
-    addEventListener('hashchange', onHashChange, options);
-    addEventListener('beforeunload', (event) => hasDraft() && event.preventDefault(), options);
-    return () => controller.abort();
+    addEventListener('beforeunload', onBeforeUnload);
+    return () => removeEventListener('beforeunload', onBeforeUnload);
   }, []);
 }

@@ -6,6 +6,7 @@ import { bytesOf, hasEscapes, parsed, partsOf, shown, textOf, visible } from '..
 import { hasCode } from '../base/errors.ts';
 import { count, duration, localTime } from '../base/format.ts';
 import { isRefusal, type Loaded, OutOfDate } from '../base/use-load.ts';
+import { LITERAL } from './typing.ts';
 
 const MESSAGE_CHARS_MAX = 1000;
 /** Debounce delay between typing and searching. */
@@ -204,8 +205,7 @@ export function Search(props: {
         aria-label={props.name}
         placeholder={props.placeholder}
         maxLength={props.maxLength}
-        autocapitalize="off"
-        spellcheck={false}
+        {...LITERAL}
         value={text}
         onInput={({ currentTarget }) => setTyped({ text: currentTarget.value, escapes })}
       />

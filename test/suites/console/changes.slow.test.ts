@@ -11,6 +11,7 @@ import {
   fieldOf,
   go,
   insist,
+  loseNextResponse,
   openKey,
   rowsOf,
   send,
@@ -101,6 +102,33 @@ test('the page compares an element itself while the cluster cannot', async () =>
   await send(node, 'HSET', 'k', 'b', '3');
   await confirm(page, { Value: 'mine' }, 'Another client');
   expect(await send(node, 'HGETALL', 'k')).toEqual({ a: 'mine', b: '3' });
+});
+
+test('a draft is read-only while its write is undecided, and free once no retry can find out', async () => {
+  await run('SET k old');
+  const page = await visit(node, '#keys?key=k');
+  await loseNextResponse(page, /v1\/transaction/);
+  await click(page, 'Edit');
+  await confirm(page, { Value: 'mine' }, 'Retry finds out');
+  const field = fieldOf(page, 'Value');
+  expect([await field.isEnabled(), await field.isEditable()]).toEqual([true, false]);
+  await click(page, 'Cancel');
+  await waitForText(page, 'The change may still be applied');
+  await click(page, 'Keep open');
+  await page.route(/v1\/transaction/, (route) => route.fulfill({ status: 409, json: { code: 'HORIZON' } }));
+  await confirm(page, {}, 'Check before you repeat it');
+  expect(await field.isEditable()).toBe(true);
+});
+
+test('an edit of an element that was found by its index does not hit an equal neighbour', async () => {
+  await run('RPUSH k a x x');
+  const page = await visit(node, '#keys?key=k');
+  await page.getByLabel('Find an element').fill('1');
+  await expect.poll(() => rowsOf(page, 'Elements')).toEqual(['1 x EditRemove']);
+  await click(page, 'Edit 1');
+  await run('LPOP k');
+  await confirm(page, { Value: 'mine' }, 'Another client');
+  expect(await send(node, 'LRANGE', 'k', 0, -1)).toEqual(['x', 'x']);
 });
 
 test('a key shows that its lease may end before its TTL', async () => {

@@ -81,3 +81,16 @@ test('a half-typed line returns after the history, and after another page', asyn
   await go(page, 'Command line');
   expect(await prompt.inputValue()).toBe('GET ha');
 });
+
+test('the replies stay where the user has scrolled to, while the session is polled', async () => {
+  const page = await visit(node, '#command');
+  await paste(page.getByRole('textbox'), `${'PING\n'.repeat(20)}ECHO last`);
+  await page.keyboard.press('Enter');
+  await expect.poll(() => repliesOn(page)).toContainEqual(expect.stringContaining('last'));
+  const log = `document.querySelector('[role=log]')`;
+  expect(await page.evaluate(`${log}.scrollTop`)).toBeGreaterThan(0);
+  await page.evaluate(`${log}.scrollTo(0, 0)`);
+  // The second poll begins after the first has been rendered.
+  for (const _poll of [1, 2]) await page.waitForRequest(/console\/session/);
+  expect(await page.evaluate(`${log}.scrollTop`)).toBe(0);
+});

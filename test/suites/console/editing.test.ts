@@ -102,6 +102,7 @@ test.each(['Escape', 'Back', 'Cancel'])('%s drops a draft only after a question'
   };
   await leave();
   await click(page, 'Keep editing');
+  expect(await openKey(page).locator('h2').allInnerTexts()).toEqual(['k']);
   expect([await fieldOf(page, 'Value').inputValue(), page.url()]).toEqual([
     'draft',
     expect.stringContaining('key=k'),

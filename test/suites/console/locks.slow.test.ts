@@ -74,6 +74,20 @@ test('the dialog that deletes a lock says that its queue is discarded', async ()
   expect(await send(node, 'KVORUM.LOCKINFO', 'queued')).toBeNull();
 });
 
+test('a lock that has passed to a holder whom the user did not see is not deleted', async () => {
+  const node = await cluster.leader();
+  const grant = () => send(node, 'KVORUM.LEASE', 'GRANT', 600_000);
+  const [first, second] = [await grant(), await grant()];
+  for (const lease of [first, second]) await send(node, 'KVORUM.LOCK', 'passed', lease, 'QUEUE');
+  const page = await visit(node, '#keys?key=passed');
+  await page.getByRole('table', { name: 'Holders' }).waitFor();
+  await click(page, 'Delete');
+  await send(node, 'KVORUM.LEASE', 'REVOKE', first);
+  await confirm(page, {}, 'another holder');
+  expect(await send(node, 'KVORUM.LOCKINFO', 'passed')).toMatchObject({ holders: [{ lease: second }] });
+  await send(node, 'KVORUM.LEASE', 'REVOKE', second);
+});
+
 test('the leases go back a page when the last one of theirs is revoked', async () => {
   const node = await (await startProcessCluster(1)).leader();
   let last = 0;

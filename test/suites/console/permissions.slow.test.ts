@@ -82,7 +82,7 @@ test("the manual's permissions are enough to see and edit a string and a hash", 
   await send(node, 'HSET', 'hash', 'f', 'old');
   const manual = readFileSync(new URL('../../../docs/operations/console.md', import.meta.url), 'utf8');
   const listed = /^\| Keys \|.*/m.exec(manual)![0].match(/(?<=`)[A-Z.]+(?=`)/g)!;
-  const commands = [...listed, 'GET', 'SET', 'HGET', 'HSETEX'].map((name) => `+${name}`);
+  const commands = [...listed, 'SET', 'HSETEX'].map((name) => `+${name}`);
   const page = await visitAsAnn(`~* ${commands.join(' ')}`, '#keys');
   for (const [key, button] of [
     ['text', 'Edit'],
@@ -93,6 +93,15 @@ test("the manual's permissions are enough to see and edit a string and a hash", 
     await confirm(page, { Value: 'new' });
   }
   expect([await send(node, 'GET', 'text'), await send(node, 'HGET', 'hash', 'f')]).toEqual(['new', 'new']);
+});
+
+test('for a user who may not read one field, an edit depends on the whole key', async () => {
+  await send(node, 'HSET', 'k', 'f', 'old');
+  const page = await visitAsAnn('~* +@all -hget', '#keys?key=k');
+  await click(page, 'Edit f');
+  await send(node, 'HSET', 'k', 'f', 'theirs');
+  await confirm(page, { Value: 'mine' }, 'Another client has changed this key');
+  expect(await send(node, 'HGET', 'k', 'f')).toBe('theirs');
 });
 
 test('a draft waits while its user signs in with a new password', async () => {

@@ -128,3 +128,24 @@ test('text that is typed into a JSON document is stored as it is', async () => {
     text: 'a\u00a0b',
   });
 });
+
+test('lines that are cut and pasted keep their endings', async () => {
+  await send(node, 'SET', 'k', 'a\r\nb\rc\n');
+  const page = await visit(node, '#keys?key=k');
+  await click(page, 'Edit');
+  for (const key of ['a', 'x', 'v', 'v']) await fieldOf(page, 'Value').press(`ControlOrMeta+${key}`);
+  await confirm(page);
+  expect(await send(node, 'GET', 'k')).toBe('a\r\nb\rc\n'.repeat(2));
+});
+
+test('a value that is copied from the page has its characters instead of their marks', async () => {
+  const value = ' C:\\x64\r\nb\nc\n';
+  await send(node, 'SET', 'k', value);
+  const page = await visit(node, '#keys?key=k');
+  await page.getByRole('group', { name: 'Content' }).selectText();
+  await page.keyboard.press('ControlOrMeta+c');
+  await click(page, 'Append');
+  await fieldOf(page, 'Value').press('ControlOrMeta+v');
+  await confirm(page);
+  expect(await send(node, 'GET', 'k')).toBe(value.repeat(2));
+});

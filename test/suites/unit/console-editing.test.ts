@@ -3,7 +3,7 @@ import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { partsOf, shown } from '../../../src/console/base/bytes.ts';
 import { ApiError, NoResponse } from '../../../src/console/base/errors.ts';
-import { exactJson, rootedPath } from '../../../src/console/base/json-text.ts';
+import { exactJson, hasOnlyNames, rootedPath } from '../../../src/console/base/json-text.ts';
 import { LineEndings } from '../../../src/console/base/line-endings.ts';
 import { notationOf, NOTATIONS } from '../../../src/console/base/notations.ts';
 import { Once } from '../../../src/console/base/once.ts';
@@ -92,6 +92,12 @@ test('a legacy path becomes one that returns all its matches', () => {
   ]);
 });
 
+test('a path with an index, a wildcard or a filter may come to match another value', () => {
+  const named = ['$', '$.a.b', '$["a[0]"].b', "$['*']"];
+  const others = ['$.a[0]', '$.*', '$[*].a', '$..a', '$[?(@.n == "a")]', '$["a","b"]'];
+  expect([...named, ...others].filter(hasOnlyNames)).toEqual(named);
+});
+
 describe('the write of a dialog', () => {
   const NO_LEADER = new ApiError('CLUSTERDOWN', '', 503);
 
@@ -126,6 +132,19 @@ describe('the write of a dialog', () => {
 
   test('gets a new key at the horizon only if it was never sent before', async () => {
     const horizon = new ApiError('HORIZON', '', 409);
-    expect(await requestsAfter(horizon, new NoResponse(''), horizon)).toEqual(['a0', 'a1', 'a1', 'a1']);
+    expect(await requestsAfter(horizon, new NoResponse(''), horizon)).toEqual(['a0', 'a1', 'a1', 'c2']);
   });
+
+  test.each([
+    ['APPLIED', 409],
+    ['version', 409],
+    ['NOPERM', 403],
+    ['OOM', 507],
+  ])('is not repeated after a retry has got %s', async (code, status) =>
+    expect(await requestsAfter(new NoResponse(''), new ApiError(code, '', status))).toEqual([
+      'a0',
+      'a0',
+      'c1',
+    ]),
+  );
 });
