@@ -929,6 +929,16 @@ describe('blocked clients', () => {
     while (requests.pendingBytes > 0) propose();
   });
 
+  test('are unblocked when the leadership is lost while no entry is in flight', () => {
+    const waiting = waits('BLPOP k 0');
+    propose();
+    flush();
+    expect(blocked.size).toBe(1);
+    leading = false;
+    requests.leadershipLost();
+    expect([waiting.replies, blocked.size]).toEqual([['-UNBLOCKED'], 0]);
+  });
+
   test('at a stop, proposed retries have an unknown outcome and all other clients are unblocked', () => {
     const [away, called, waiting] = [waits('BLPOP k 0'), waits('BLPOP k 0'), waits('BLPOP k 0')];
     propose();

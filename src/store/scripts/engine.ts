@@ -94,7 +94,7 @@ interface BaseImages {
   readonly library: Image;
 }
 
-class ScriptEngine {
+export class ScriptEngine {
   #lua: Lua | null = null;
   #bases: BaseImages | null = null;
   readonly #scripts = new LruTable<string, Cached<CompiledScript>>(IMAGES_MAX, IMAGE_BYTES_MAX);

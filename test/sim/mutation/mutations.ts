@@ -363,15 +363,6 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'core',
   },
   {
-    name: 'removed-campaigns',
-    fault: 'a node campaigns although it is not a voter',
-    file: 'raft/election.ts',
-    find: 'return log.configurationsFrom(commitIndex).some(({ configuration }) => isVoter(configuration, id));',
-    replace:
-      'return log.configuration.voters.length > 0 || isVoter(log.configuration, id) || commitIndex < 0;',
-    world: 'core',
-  },
-  {
     name: 'impostor',
     fault: 'a node with a wiped data directory rejoins under its old id',
     file: 'raft/configuration.ts',
@@ -614,27 +605,11 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'node',
   },
   {
-    name: 'field-deadline-by-the-log',
-    fault: 'the expiry time of a hash field is computed from the node’s own clock',
-    file: 'store/commands/hash-expiry.ts',
-    find: '    const deadline = parseExpiry(time, unit, context.now, command);',
-    replace: '    const deadline = parseExpiry(time, unit, Date.now(), command);',
-    world: 'node',
-  },
-  {
     name: 'snapshot-field-deadline',
     fault: 'snapshots omit the expiry times of hash fields',
     file: 'store/types/hash.ts',
     find: '      writer.varint(expiresAt ?? 0);',
     replace: '      writer.varint(0);',
-    world: 'node',
-  },
-  {
-    name: 'snapshot-stream-counter',
-    fault: 'snapshots omit how many entries a consumer group has read',
-    file: 'store/types/stream-codec.ts',
-    find: '    writer.string(String(group.entriesRead));',
-    replace: "    writer.string('0');",
     world: 'node',
   },
   {
@@ -654,35 +629,11 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'node',
   },
   {
-    name: 'own-logarithm',
-    fault: 'the size of a Bloom filter depends on the processor’s logarithm',
-    file: 'store/types/bloom.ts',
-    find: '  return Math.abs(logarithm(error) / LN2_SQUARED);',
-    replace: '  return Math.abs(Math.log(error) / LN2_SQUARED);',
-    world: 'node',
-  },
-  {
-    name: 'first-script-steps',
-    fault: 'the first script of a process is compiled with the step budget left over from the last function',
-    file: 'store/scripts/engine.ts',
-    find: '      lua.restore(script, LOAD_STEPS_MAX);',
-    replace: '      lua.restore(script, this.#scripts.size === 0 ? Math.max(0, lua.fuel) : LOAD_STEPS_MAX);',
-    world: 'node',
-  },
-  {
     name: 'database-in-the-log',
     fault: 'followers write to a different database from the leader',
     file: 'server/engine/batching/write-batcher.ts',
     find: '      encoder.select(request.database ?? 0);\n',
     replace: '',
-    world: 'node',
-  },
-  {
-    name: 'snapshot-swaps',
-    fault: 'snapshots omit when databases were swapped, which WATCH counts as a change',
-    file: 'store/encoding/snapshot.ts',
-    find: 'if (keyspace.swappedAt !== 0)',
-    replace: 'if (keyspace.swappedAt < 0)',
     world: 'node',
   },
   {
@@ -704,22 +655,5 @@ export const MUTATIONS: readonly Mutation[] = [
   },
 
   // --- Blocked clients -------------------------------------------------------------------------------------
-  {
-    name: 'waiting-without-leader',
-    fault: 'clients stay blocked on a node that is no longer the leader',
-    file: 'server/engine/requests.ts',
-    find: '    this.#options.blocked.leadershipLost();\n',
-    replace: '',
-    world: 'node',
-  },
-  {
-    name: 'waiting-gone',
-    fault: 'a client that disconnected while blocked still consumes an element',
-    file: 'server/engine/blocking/blocked-clients.ts',
-    find: "    if (ending.kind === 'timeout') this.client.reply.nullArray();",
-    replace:
-      "    if (ending.kind === 'cancelled') return;\n    if (ending.kind === 'timeout') this.client.reply.nullArray();",
-    world: 'node',
-  },
   ...SHARD_GUARDS.map((edit): Mutation => ({ ...edit, world: 'shards' })),
 ];

@@ -46,13 +46,4 @@ export const READ_LEASE_GUARDS: readonly (Mutation | TestedMutation)[] = [
     replace: '0',
     ...IN_CORE,
   },
-  {
-    name: 'read-lease-locks',
-    fault: 'checks of locks rely on the lease',
-    file: 'server/engine/batching/read-queue.ts',
-    find: 'command.needsRound === true',
-    replace: 'false',
-    world: 'node',
-    readLease: 'frozen',
-  },
 ];

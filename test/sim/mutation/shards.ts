@@ -1,5 +1,5 @@
 /** The guards of slot migration. The simulator in `test/sim/shards` detects their removal. */
-import type { Edit } from './mutations.ts';
+import type { Edit, TestedMutation } from './mutations.ts';
 
 export const SHARD_GUARDS: readonly Edit[] = [
   // --- Which shard may run a request -----------------------------------------------------------------------
@@ -195,13 +195,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     find: 'highestEpoch(map) <= highestEpoch(shard.state?.map ?? [])',
     replace: 'false',
   },
-  {
-    name: 'shard-version-waits',
-    fault: 'the cluster version for sharding is written before all members support it',
-    file: 'server/health/upgrade.ts',
-    find: '?.logFormat ?? 0) >= FORMAT_MAX;',
-    replace: '?.logFormat ?? 0) > 0;',
-  },
   // --- Leases ----------------------------------------------------------------------------------------------
   {
     name: 'shard-lease-missed-ends',
@@ -245,13 +238,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     file: 'server/clients/slots.ts',
     find: 'ms > 0 && isInTime',
     replace: 'ms > 0',
-  },
-  {
-    name: 'shard-silence-known',
-    fault: 'a proxy keeps waiting for a shard that is known to be unresponsive',
-    file: 'server/shards/proxy/shard-client.ts',
-    find: ' || this.#outages.isDownPastTimeout(name)',
-    replace: '',
   },
   {
     name: 'shard-redirects',
@@ -311,5 +297,18 @@ export const SHARD_GUARDS: readonly Edit[] = [
     file: 'store/shard/shard.ts',
     find: 'this.restartSweep(arrival);',
     replace: '',
+  },
+];
+
+/** Guards whose situation is too rare for random seeds, so that a scenario provokes it. */
+export const SCRIPTED_SHARD_GUARDS: readonly TestedMutation[] = [
+  {
+    name: 'shard-silence-known',
+    fault: 'a proxy keeps waiting for a shard that is known to be unresponsive',
+    file: 'server/shards/proxy/shard-client.ts',
+    find: ' || this.#outages.isDownPastTimeout(name)',
+    replace: '',
+    test: 'test/sim/shards/proxy.test.ts',
+    title: 'if it stops responding during a request',
   },
 ];

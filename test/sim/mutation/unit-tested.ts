@@ -1,6 +1,7 @@
 /** Rules that protect data, and whose removal a test of `npm test` must detect. */
 import type { TestedMutation } from './mutations.ts';
 
+const REPLICAS = 'src/store/replicas.test.ts';
 const WAIT_PROTOCOL = 'test/suites/unit/wait-protocol.test.ts';
 
 export const UNIT_TESTED: readonly TestedMutation[] = [
@@ -345,5 +346,97 @@ export const UNIT_TESTED: readonly TestedMutation[] = [
     replace: 'this.close();',
     test: 'src/server/routing/reply-streams.test.ts',
     title: 'can still fetch them',
+  },
+  {
+    name: 'removed-campaigns',
+    fault: 'a node campaigns although it is not a voter',
+    file: 'raft/election.ts',
+    find: 'return log.configurationsFrom(commitIndex).some(({ configuration }) => isVoter(configuration, id));',
+    replace:
+      'return log.configuration.voters.length > 0 || isVoter(log.configuration, id) || commitIndex < 0;',
+    test: 'src/raft/membership.test.ts',
+    title: 'never campaigns',
+  },
+  {
+    name: 'field-deadline-by-the-log',
+    fault: 'the expiry time of a hash field is computed from the node’s own clock',
+    file: 'store/commands/hash-expiry.ts',
+    find: '    const deadline = parseExpiry(time, unit, context.now, command);',
+    replace: '    const deadline = parseExpiry(time, unit, Date.now(), command);',
+    test: REPLICAS,
+    title: 'a hash field expires',
+  },
+  {
+    name: 'snapshot-stream-counter',
+    fault: 'snapshots omit how many entries a consumer group has read',
+    file: 'store/types/stream-codec.ts',
+    find: '    writer.string(String(group.entriesRead));',
+    replace: "    writer.string('0');",
+    test: REPLICAS,
+    title: 'consumer group',
+  },
+  {
+    name: 'snapshot-swaps',
+    fault: 'snapshots omit when databases were swapped, which WATCH counts as a change',
+    file: 'store/encoding/snapshot.ts',
+    find: 'if (keyspace.swappedAt !== 0)',
+    replace: 'if (keyspace.swappedAt < 0)',
+    test: REPLICAS,
+    title: 'a swap of databases',
+  },
+  {
+    name: 'own-logarithm',
+    fault: 'the size of a Bloom filter depends on the processor’s logarithm',
+    file: 'store/types/bloom.ts',
+    find: '  return Math.abs(logarithm(error) / LN2_SQUARED);',
+    replace: '  return Math.abs(Math.log(error) / LN2_SQUARED);',
+    test: REPLICAS,
+    title: 'Bloom filter',
+  },
+  {
+    name: 'first-script-steps',
+    fault: 'the first script of a process is compiled with the step budget left over from the last function',
+    file: 'store/scripts/engine.ts',
+    find: '      lua.restore(script, LOAD_STEPS_MAX);',
+    replace: '      lua.restore(script, this.#scripts.size === 0 ? Math.max(0, lua.fuel) : LOAD_STEPS_MAX);',
+    test: REPLICAS,
+    title: 'the first script',
+  },
+  {
+    name: 'shard-version-waits',
+    fault: 'the cluster version for sharding is written before all members support it',
+    file: 'server/health/upgrade.ts',
+    find: '?.logFormat ?? 0) >= FORMAT_MAX;',
+    replace: '?.logFormat ?? 0) > 0;',
+    test: 'src/server/engine/driver.test.ts',
+    title: 'keeps its version until the upgrade is finalized',
+  },
+  {
+    name: 'waiting-without-leader',
+    fault: 'clients stay blocked on a node that is no longer the leader',
+    file: 'server/engine/requests.ts',
+    find: '    this.#options.blocked.leadershipLost();\n',
+    replace: '',
+    test: 'src/server/engine/requests.test.ts',
+    title: 'while no entry is in flight',
+  },
+  {
+    name: 'waiting-gone',
+    fault: 'a client that disconnected while blocked still consumes an element',
+    file: 'server/engine/blocking/blocked-clients.ts',
+    find: "    if (ending.kind === 'timeout') this.client.reply.nullArray();",
+    replace:
+      "    if (ending.kind === 'cancelled') return;\n    if (ending.kind === 'timeout') this.client.reply.nullArray();",
+    test: 'src/server/engine/blocking/blocked-clients.test.ts',
+    title: 'a disconnected client consumes nothing',
+  },
+  {
+    name: 'read-lease-locks',
+    fault: 'checks of locks rely on the lease',
+    file: 'server/engine/batching/read-queue.ts',
+    find: 'command.needsRound === true',
+    replace: 'false',
+    test: 'src/server/engine/batching/read-queue.test.ts',
+    title: 'share the lease instead of a round',
   },
 ];
