@@ -72,13 +72,30 @@ export async function withClients<Result>(
     // Connect one at a time, because a thousand concurrent connects overflow the listen backlog.
     while (connections.length < workload.clients)
       connections.push(await connect(workload, connections.length));
-    return await use((plan) => run(connections, workload.pipeline, plan), connections);
+    return await use((plan) => runClients(connections, workload.pipeline, plan), connections);
   } finally {
     for (const connection of connections) connection.close();
   }
 }
 
-async function run(connections: readonly Connection[], pipeline: number, plan: Plan): Promise<Timing> {
+/** Returns a client for an application's function, which runs one operation and chooses its own key. */
+export function connectionOf(operate: () => Promise<unknown>): Connection {
+  return {
+    send(nextKey, _count, done) {
+      // A plan counts operations by these calls.
+      nextKey();
+      operate().then(() => done(), done);
+    },
+    close() {},
+  };
+}
+
+/** Runs the clients in a closed loop, with `pipeline` operations in each batch. */
+export async function runClients(
+  connections: readonly Connection[],
+  pipeline: number,
+  plan: Plan,
+): Promise<Timing> {
   const latencies = new Latencies();
   const start = performance.now();
   let [last, operations] = [start, 0];

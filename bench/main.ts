@@ -10,7 +10,7 @@
  *     restart          the same node's restart from the files as written, and from a snapshot alone
  *     collections      memory and the longest stall while a node is filled with collections
  *     costs            RANDOMKEY, SCAN, INFO, SORT and SINTERSTORE at two sizes; listing; idle nodes
- *     scripts          an empty script, and one with GET and SET
+ *     scripts          an empty script, one with GET and SET, and a rate limiter's
  *     clients          SET and GET with 1 to 1,000 clients
  *     features         follower reads, scripts, transactions, PUBLISH and BLPOP
  *     types            one large value of each type; many counters and small hashes
@@ -24,8 +24,8 @@
  * --match REGEX        rows by title, such as "SET c=50 P=16" (50 clients, pipelines of 16)
  * --rounds N           the number of rounds
  * --seconds N          the duration of one measurement
- * --warm-up N          SETs before the first workload; V8 needs about 40,000 to optimize everything
- * --reuse              runs all rounds on the same servers, so that they are warmed up only once
+ * --warm-up N          the most seconds that a row may take to become steady
+ * --reuse              runs all rounds on the same servers, which shortens the warm-up of later ones
  * --keys N             caps the number of keys in every suite, for a quick trial
  * --kvorum PATH        the build shown as "kvorum": a built checkout, or its CLI entry file
  * --against PATH       a second build, shown as "other"
@@ -45,6 +45,7 @@ import { fail, matching, optionsOf, programAt, requireWaitAof } from './options.
 import { CLI } from './processes.ts';
 import { markdownOf } from './report/markdown.ts';
 import type { Report } from './results.ts';
+import { WARM_UP_SECONDS_MAX } from './steady.ts';
 import { runWorkloads, type Started, startSystems } from './suites/commands.ts';
 import { runScenario, scenarioTitle } from './suites/sizes.ts';
 import { SUITES } from './suites/table.ts';
@@ -57,7 +58,7 @@ const KEYS_MIN = 20;
 const OPTIONS = {
   suite: { type: 'string', default: 'core,size' },
   seconds: { type: 'string', default: '1.5' },
-  'warm-up': { type: 'string', default: '3000' },
+  'warm-up': { type: 'string', default: WARM_UP_SECONDS_MAX },
   reuse: { type: 'boolean', default: false },
   rounds: { type: 'string', default: '3' },
   only: { type: 'string' },
@@ -76,7 +77,7 @@ const OPTIONS = {
 const options = optionsOf(OPTIONS);
 
 const keysMax = Math.max(KEYS_MIN, Math.ceil(positive('--keys', options.keys)));
-const warmUpEntries = Math.ceil(positive('--warm-up', options['warm-up']));
+const warmUpSeconds = positive('--warm-up', options['warm-up']);
 const suites = chosen('--suite', options.suite, SUITES);
 const titled = new Map(suites.flatMap((suite) => suite.workloads ?? []).map((each) => [titleOf(each), each]));
 const allScenarios = suites.flatMap((suite) => suite.scenarios ?? []);
@@ -99,9 +100,8 @@ let started: Started[] = [];
 for (let round = 1; round <= report.rounds; round += 1) {
   console.error(`round ${round} of ${report.rounds}, after ${Math.round(process.uptime())} s`);
   const order = round % 2 === 1 ? systems : systems.toReversed();
-  started =
-    started.length > 0 ? started.toReversed() : await startSystems(order, workloads, warmUpEntries, report);
-  await runWorkloads(started, workloads, report);
+  started = started.length > 0 ? started.toReversed() : await startSystems(order, workloads, report);
+  await runWorkloads(started, workloads, warmUpSeconds, report);
   if (!options.reuse || round === report.rounds)
     await Promise.all(started.splice(0).map(({ running }) => running.stop()));
   for (const scenario of scenarios) await runScenario(order, scenario, report);

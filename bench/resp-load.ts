@@ -87,7 +87,7 @@ export async function connectResp(
   login?: TlsLogin,
 ): Promise<Connection> {
   const { verb, pipeline, valueBytes, atFollowers } = workload;
-  const { commands, receiver } = OPERATIONS[verb];
+  const { commands, receiver, script } = OPERATIONS[verb];
   const [key, own] = [keyOf(workload), `client:${client}`];
   const operations = Array.from({ length: pipeline }, (_, at) =>
     commands({ key, own, value: valueOf(client * pipeline + at, valueBytes - RANDOM.length) + RANDOM }),
@@ -97,7 +97,8 @@ export async function connectResp(
   const [size, replies] = [text.length / pipeline, operations[0]?.length ?? 0];
   const numbers = offsetsOf(NUMBER, batch.subarray(0, size));
   const randoms = offsetsOf(RANDOM, batch.subarray(0, size));
-  const line = await RespSocket.open(host, port, atFollowers ? ['READONLY'] : undefined, login);
+  const loading = script === undefined ? undefined : ['SCRIPT', 'LOAD', script];
+  const line = await RespSocket.open(host, port, atFollowers ? ['READONLY'] : loading, login);
   const sender: Connection = {
     send(nextKey, count, done) {
       // The batch buffer can be overwritten: all replies to the previous batch have arrived, so the socket

@@ -2,7 +2,7 @@
  * Compares SET and GET on three shards and on one, and measures the cost of a migration. Each client uses
  * only the keys of one leader, as the connections of a cluster client do.
  *
- *   npm run bench -- shards [--nodes 3] [--seconds 2] [--rounds 5] [--warm-up 3000]
+ *   npm run bench -- shards [--nodes 3] [--seconds 2] [--rounds 5] [--warm-up 60]
  */
 import { parseArgs } from 'node:util';
 import { contains, parseRanges } from '../src/store/slots/ranges.ts';
@@ -14,13 +14,14 @@ import { joinShards, migrate, slotsOfShards } from './sharding.ts';
 import { ask, type Running, startKvorumSystem } from './systems.ts';
 import { watchUsage } from './usage.ts';
 import { keyOf, KEYS, NUMBER, titleOf, type Workload, workloadOf } from './workloads.ts';
-import { warmUp } from './suites/commands.ts';
+import { WARM_UP_SECONDS_MAX } from './steady.ts';
+import { measure as measureSteady } from './suites/commands.ts';
 
 const { values: options } = parseArgs({
   options: {
     nodes: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
-    'warm-up': { type: 'string', default: '3000' },
+    'warm-up': { type: 'string', default: WARM_UP_SECONDS_MAX },
     rounds: { type: 'string', default: '5' },
   },
 });
@@ -32,9 +33,8 @@ const CLIENTS = 48;
 const fill = workloadOf('SET');
 const begin = (): Promise<Running> => startKvorumSystem(Number(options.nodes), {});
 const [alone, main, second, third] = [await begin(), await begin(), await begin(), await begin()];
-await Promise.all(
-  [alone, main, second, third].map((shard) => warmUp(shard, KEYS, Number(options['warm-up']))),
-);
+for (const shard of [alone, main, second, third])
+  await measureSteady(shard, fill, Number(options.seconds), Number(options['warm-up']));
 // Only an empty cluster can become a shard.
 for (const { leader } of [second, third]) await ask(leader, 'FLUSHALL');
 await alone.fillKeys(fill);

@@ -1,6 +1,8 @@
 /**
  * The commands that clients send, as templates. The load generator overwrites the placeholders with digits.
  */
+import { hash } from 'node:crypto';
+
 export const KEYS = 100_000;
 export const VALUE_BYTES = 100;
 /** Placeholder for the number of a key or member. */
@@ -27,6 +29,8 @@ interface Operation {
    * data.
    */
   readonly filledBy?: 'SET' | 'HSET' | 'ZADD' | 'LPUSH' | 'JSON.SET';
+  /** A script that each client loads when it connects. */
+  readonly script?: string;
   /**
    * A second connection that receives one reply per operation. It sends `once` when it connects, and `each`
    * for every operation.
@@ -38,6 +42,9 @@ interface Operation {
 export const COLLECTION = 'collection';
 const MEMBER = `member:0${NUMBER}`;
 const SWAP = "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) return old";
+const LIMITER = `redis.call('SET', KEYS[1], 0, 'EX', ARGV[2], 'NX')
+return {redis.call('INCRBY', KEYS[1], ARGV[1]), redis.call('PTTL', KEYS[1])}`;
+const LIMITER_SHA = hash('sha1', LIMITER);
 
 /** The elements of a small collection, of 19 and of 14 bytes each. */
 const TEN = Array.from({ length: 10 }, (_, at) => `element:0${at}:${RANDOM}`);
@@ -72,7 +79,9 @@ export type Verb =
   | 'JSON.GET path'
   | 'EVAL'
   | 'EVAL empty'
+  | 'EVALSHA limiter'
   | 'MULTI'
+  | 'MULTI writes'
   | 'PUBLISH'
   | 'BLPOP';
 
@@ -102,9 +111,16 @@ export const OPERATIONS: Readonly<Record<Verb, Operation>> = {
   'JSON.GET path': { commands: () => [['JSON.GET', DOCUMENT, '$.address.zip']], filledBy: 'JSON.SET' },
   'EVAL empty': { commands: () => [['EVAL', 'return 1', '0']] },
   EVAL: { commands: ({ key, value }) => [['EVAL', SWAP, '1', key, value]], filledBy: 'SET' },
+  'EVALSHA limiter': {
+    commands: () => [['EVALSHA', LIMITER_SHA, '1', `limit:${NUMBER}`, '1', '3600']],
+    script: LIMITER,
+  },
   MULTI: {
     commands: ({ key, value }) => [['MULTI'], ['GET', key], ['SET', key, value], ['EXEC']],
     filledBy: 'SET',
+  },
+  'MULTI writes': {
+    commands: ({ key, value }) => [['MULTI'], ['INCR', `counter:${NUMBER}`], ['SET', key, value], ['EXEC']],
   },
   PUBLISH: {
     commands: ({ own, value }) => [['PUBLISH', own, value]],

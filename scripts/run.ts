@@ -57,6 +57,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       memory: 'bench/memory/main.ts',
       metrics: 'bench/metrics.ts',
       rolling: 'bench/rolling.ts',
+      routes: 'bench/routes/main.ts',
       shards: 'bench/shards.ts',
       start: 'bench/start.ts',
       idle: 'bench/idle.ts',
@@ -64,6 +65,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       tables: 'bench/tables/main.ts',
       transactions: 'bench/transactions.ts',
       transfer: 'bench/transfer.ts',
+      'warm-up': 'bench/warm-up.ts',
     },
   },
 };

@@ -11,16 +11,14 @@
  * --long-round-trip N    ms added to count sequential round trips; 0 skips that table (100)
  * --rounds N             the number of rounds (3)
  * --seconds N            the duration of a measurement (1)
- * --warm-up N            seconds of load before each row of kvorum, tripled for BullMQ (3)
+ * --warm-up N            the most seconds that a row may take to become steady (60)
  * ```
  */
 import { fail, matching, optionsOf, positive, requireWaitAof } from '../options.ts';
-import { deploy, isKvorum, roundTripsOf, type Sample, type Target, underLoad } from './measure.ts';
+import { untilSteady, WARM_UP_SECONDS_MAX } from '../steady.ts';
+import { deploy, roundTripsOf, type Sample, type Target, underLoad } from './measure.ts';
 import { loadTable, roundTripTable, type Row } from './report.ts';
 import { type Application, APPLICATIONS, type Instance } from './workloads.ts';
-
-/** Redis compiles nothing, so it only needs to load the scripts and create the keys. */
-const REDIS_WARM_UP_SECONDS_MAX = 0.5;
 
 const options = optionsOf({
   redis8: { type: 'string' },
@@ -30,7 +28,7 @@ const options = optionsOf({
   'long-round-trip': { type: 'string', default: '100' },
   rounds: { type: 'string', default: '3' },
   seconds: { type: 'string', default: '1' },
-  'warm-up': { type: 'string', default: '3' },
+  'warm-up': { type: 'string', default: WARM_UP_SECONDS_MAX },
 });
 const applications = matching(options.match, APPLICATIONS, ({ name }) => name);
 const [callers, rounds] = [
@@ -65,12 +63,10 @@ async function measureRounds(application: Application, targets: readonly Target[
   const rows: (Target & { instance: Instance; samples: Sample[] })[] = [];
   for (const target of supported(application, targets)) {
     const instance = await open(application, target, callers);
-    await underLoad(
-      target,
-      instance,
-      isKvorum(target)
-        ? warmUpSeconds * application.warmUpFactor
-        : Math.min(warmUpSeconds, REDIS_WARM_UP_SECONDS_MAX),
+    await untilSteady(
+      async (window) => (await underLoad(target, instance, window)).cpuUs,
+      seconds,
+      warmUpSeconds,
     );
     rows.push({ ...target, instance, samples: [] });
   }

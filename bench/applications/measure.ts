@@ -1,13 +1,12 @@
 /** Starts the servers at one distance, and measures an application on them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RespClient } from '../../test/support/resp-client.ts';
-import { type Connection, eachKey, type Plan, randomKeysFor, type Timing, withClients } from '../load.ts';
+import { connectionOf, eachKey, type Plan, randomKeysFor, runClients, type Timing } from '../load.ts';
 import { freePorts } from '../processes.ts';
 import { median } from '../results.ts';
 import { slowLink } from '../slow-link.ts';
 import { infoOf, isLeader, type Running, startKvorumSystem, startReplicatedRedis } from '../systems.ts';
 import { watchUsage } from '../usage.ts';
-import { workloadOf } from '../workloads.ts';
 import type { Instance } from './workloads.ts';
 
 export const TITLES = {
@@ -101,17 +100,7 @@ export async function roundTripsOf(target: Target, instance: Instance, roundTrip
 }
 
 async function drive(target: Target, { callers }: Instance, plan: Plan): Promise<Timing> {
-  const connect = async (_workload: unknown, at: number): Promise<Connection> => ({
-    send(nextKey, _count, settle) {
-      // Applications choose their own keys, but a plan counts operations by these calls.
-      nextKey();
-      callers[at]?.().then(() => settle(), settle);
-    },
-    close() {},
-  });
-  const timing = await withClients(workloadOf('SET', { clients: callers.length }), connect, (run) =>
-    run(plan),
-  );
+  const timing = await runClients(callers.map(connectionOf), 1, plan);
   if (isKvorum(target) && !(await isLeader(target.system.leader)))
     throw new Error('the leader changed during a measurement; run the benchmark on an idle machine');
   return timing;

@@ -28,19 +28,17 @@ export interface Application {
   readonly name: string;
   /** Whether the application can follow every write with `WAITAOF` on the same connection. */
   readonly canWaitForReplica: boolean;
-  /** Multiplies `--warm-up`. Large scripts take V8 longer to optimize. */
-  readonly warmUpFactor: number;
   readonly open: (settings: Settings) => Promise<Instance>;
 }
 
 export const APPLICATIONS: readonly Application[] = [
-  { name: 'BullMQ', canWaitForReplica: false, warmUpFactor: 3, open: openBullMq },
-  { name: 'list queue', canWaitForReplica: true, warmUpFactor: 1, open: openListQueue },
-  { name: 'rate limiter', canWaitForReplica: true, warmUpFactor: 1, open: openRateLimiter },
-  { name: 'sessions', canWaitForReplica: true, warmUpFactor: 1, open: openSessions },
+  { name: 'BullMQ', canWaitForReplica: false, open: openBullMq },
+  { name: 'list queue', canWaitForReplica: true, open: openListQueue },
+  { name: 'rate limiter', canWaitForReplica: true, open: openRateLimiter },
+  { name: 'sessions', canWaitForReplica: true, open: openSessions },
 ];
 
-export const JOB_BODY: string = randomBytes(100).toString('hex');
+export const JOB_BYTES = 200;
 const SESSION_BODY = randomBytes(1000).toString('hex');
 const JOBS_PER_BULLMQ_WORKER = 10;
 const USERS_PER_CALLER = 20;
@@ -50,10 +48,13 @@ const TTL_SECONDS = 86_400;
 const IOREDIS_OPTIONS = { host: HOST, retryStrategy: null };
 
 /** An operation lasts from `add` until a worker has recorded the job's completion. */
-async function openBullMq({ port, callers, prefix }: Settings): Promise<Instance> {
+export async function openBullMq(
+  { port, callers, prefix }: Settings,
+  jobBytes: number = JOB_BYTES,
+): Promise<Instance> {
   const { Queue, Worker } = library('bullmq');
   const connection = { ...IOREDIS_OPTIONS, port };
-  const jobs = new PendingJobs();
+  const jobs = new PendingJobs(jobBytes);
   const queues = Array.from({ length: callers }, () => new Queue(prefix, { connection }));
   const concurrency = Math.min(callers, JOBS_PER_BULLMQ_WORKER);
   const workers = Array.from({ length: Math.ceil(callers / concurrency) }, () =>
@@ -150,19 +151,24 @@ async function openSessions(settings: Settings): Promise<Instance> {
 /** Checks that each job arrives once and unchanged. A lost job ends the run with a timeout. */
 export class PendingJobs {
   readonly #resolvers = new Map<number, () => void>();
+  readonly #body: string;
   #nextId = 0;
+
+  constructor(jobBytes: number = JOB_BYTES) {
+    this.#body = randomBytes(jobBytes / 2).toString('hex');
+  }
 
   /** Resolves when the job has been both acknowledged and completed. */
   run(add: (data: Job['data']) => Promise<unknown>): Promise<unknown> {
     const id = this.#nextId++;
     const completed = new Promise<void>((resolve) => this.#resolvers.set(id, resolve));
-    return Promise.all([completed, add({ id, body: JOB_BODY })]);
+    return Promise.all([completed, add({ id, body: this.#body })]);
   }
 
   complete({ id, body }: Job['data']): void {
     const resolve = this.#resolvers.get(id);
     ok(resolve, `job ${id} was completed twice, or never added`);
-    strictEqual(body, JOB_BODY);
+    strictEqual(body, this.#body);
     this.#resolvers.delete(id);
     resolve();
   }

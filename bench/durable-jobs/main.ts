@@ -1,6 +1,7 @@
 /**
- * The command `npm run bench -- durable-jobs` runs BullMQ on three servers of kvorum, PostgreSQL and Redis.
- * It needs `npm ci --prefix test/suites/libraries`. The method is in docs/internals/benchmarking.md.
+ * The command `npm run bench -- durable-jobs` runs BullMQ on three servers of kvorum, through its gateway,
+ * and on three of PostgreSQL and of Redis. It needs `npm ci --prefix test/suites/libraries`. The method is in
+ * docs/internals/benchmarking.md.
  *
  * ```
  * --postgres FOLDER    the folder of initdb and postgres
@@ -8,24 +9,26 @@
  * --pool N             connections of PostgreSQL for the producers, and for each worker (10)
  * --callers N          jobs in flight (50)
  * --jobs N             jobs in each measurement (3000)
- * --rounds N           the number of rounds, after two for the warm-up (5)
+ * --rounds N           the number of rounds (5)
+ * --warm-up N          the most seconds that a system may take to become steady (60)
  * ```
  */
 import { strictEqual } from 'node:assert';
 import type { ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
+import { GatewayProcess } from '../../test/support/nodes/gateway.ts';
+import { run } from '../../test/support/processes.ts';
 import { type Job, library, type Pool } from '../applications/libraries.ts';
-import { JOB_BODY, PendingJobs } from '../applications/workloads.ts';
+import { JOB_BYTES, PendingJobs } from '../applications/workloads.ts';
 import { fail, optionsOf, positive, requireWaitAof } from '../options.ts';
-import { HOST } from '../processes.ts';
+import { adopt, freshFolder, HOST } from '../processes.ts';
 import { short, table } from '../report/text.ts';
 import { median } from '../results.ts';
+import { untilSteady, WARM_UP_SECONDS_MAX } from '../steady.ts';
 import { type Running, startKvorumSystem, startReplicatedRedis } from '../systems.ts';
 import { watchUsage } from '../usage.ts';
 import { startPostgres } from './postgres.ts';
-import { run } from '../../test/support/processes.ts';
 
-const WARM_UP_ROUNDS = 2;
 const WORKERS = 5;
 const BULK_JOBS = 500;
 const JOB_OPTIONS = { removeOnComplete: true };
@@ -37,6 +40,7 @@ const options = optionsOf({
   callers: { type: 'string', default: '50' },
   jobs: { type: 'string', default: '3000' },
   rounds: { type: 'string', default: '5' },
+  'warm-up': { type: 'string', default: WARM_UP_SECONDS_MAX },
 });
 const countOf = (flag: 'pool' | 'callers' | 'jobs' | 'rounds'): number =>
   Math.ceil(positive(flag, options[flag]));
@@ -57,10 +61,22 @@ interface Backend {
   stop(): Promise<unknown>;
 }
 
-function overResp(name: string, { leader, followers, stop }: Running): Backend {
-  const connection = { host: HOST, port: leader.port, retryStrategy: null };
+function overResp(name: string, { leader, followers, stop }: Running, port: number = leader.port): Backend {
+  const connection = { host: HOST, port, retryStrategy: null };
   const processes = [leader, ...followers].map(({ process }) => process);
   return { name, processes, connections: Array.from({ length: 1 + WORKERS }, () => connection), stop };
+}
+
+async function overGateway(): Promise<Backend> {
+  const running = await startKvorumSystem(3, {});
+  const gateway = await GatewayProcess.start([running.leader, ...running.followers]);
+  adopt([gateway.program.child], freshFolder('gateway'));
+  const backend = overResp('kvorum', running, gateway.port);
+  return {
+    ...backend,
+    processes: [...backend.processes, gateway.program.child],
+    stop: () => gateway[Symbol.asyncDispose]().then(running.stop),
+  };
 }
 
 async function overPostgres(programs: string): Promise<Backend> {
@@ -125,7 +141,7 @@ async function measure({
   return [...steady, ...draining];
 }
 
-const backends = [overResp('kvorum', await startKvorumSystem(3, { flags: ['--proxy'] }))];
+const backends = [await overGateway()];
 if (options.postgres !== undefined) backends.push(await overPostgres(options.postgres));
 if (options.redis8 !== undefined)
   backends.push(
@@ -135,17 +151,20 @@ if (options.redis8 !== undefined)
     ),
   );
 const samples = new Map(backends.map((backend): [Backend, number[][]] => [backend, []]));
-for (let round = -WARM_UP_ROUNDS; round < rounds; round++)
-  for (const backend of round % 2 === 0 ? backends : backends.toReversed()) {
-    const sample = await measure(backend);
-    if (round >= 0) samples.get(backend)?.push(sample);
-  }
+for (const backend of backends) {
+  // Every window is one round, however long that takes.
+  const costOf = async (): Promise<number> => (await measure(backend))[1] ?? Number.NaN;
+  await untilSteady(costOf, 1, positive('warm-up', options['warm-up']));
+}
+for (let round = 0; round < rounds; round++)
+  for (const backend of round % 2 === 0 ? backends : backends.toReversed())
+    samples.get(backend)?.push(await measure(backend));
 const rows = Array.from(samples, ([{ name }, all]) => [
   name,
   ...[0, 1, 2, 3].map((at) => short(median(all.map((sample) => sample[at] ?? Number.NaN)))),
 ]);
 console.log(
-  `${callers} jobs of ${JOB_BODY.length} bytes in flight; medians of ${rounds} round(s) of ${jobCount} jobs.\n`,
+  `${callers} jobs of ${JOB_BYTES} bytes in flight; medians of ${rounds} round(s) of ${jobCount} jobs.\n`,
 );
 console.log(table(['system', 'steady: jobs/s', 'CPU µs', 'backlog: jobs/s', 'CPU µs'], rows));
 await Promise.all(backends.map((backend) => backend.stop()));

@@ -11,7 +11,7 @@
  * --match REGEX     rows by title, such as "HAProxy: SET c=50 P=16" (50 clients, pipelines of 16)
  * --rounds N        the number of rounds (5)
  * --seconds N       the duration of a measurement, doubled at a fixed rate (1)
- * --warm-up N       SETs, and as many GETs, at kvorum's leader and at a follower beforehand (20000)
+ * --warm-up N       the most seconds that a row may take to become steady (60)
  * --keys N          the number of keys, a tenth of which a cold cluster gets (100000)
  * ```
  */
@@ -20,6 +20,7 @@ import { fail, matching, optionsOf, positive, programAt, requireWaitAof } from '
 import { CLI } from '../processes.ts';
 import { short, table } from '../report/text.ts';
 import { median } from '../results.ts';
+import { untilSteady, WARM_UP_SECONDS_MAX } from '../steady.ts';
 import { versionOf } from '../systems.ts';
 import { watchUsage } from '../usage.ts';
 import { KEYS, titleOf, type Workload, workloadOf } from '../workloads.ts';
@@ -36,12 +37,9 @@ interface Row {
 interface System {
   readonly name: string;
   readonly deploy: () => Promise<Deployment>;
-  readonly needsWarmUp?: true;
 }
 
 const FIGURES = ['per second', 'p50 ms', 'p99 ms', 'nodes µs', 'leader µs', 'entrance µs', 'generator µs'];
-/** Few enough that the warm-up has many log entries, whose code V8 would otherwise optimize last. */
-const WARM_UP_CLIENTS = 3;
 
 const options = optionsOf({
   redis8: { type: 'string' },
@@ -50,12 +48,15 @@ const options = optionsOf({
   match: { type: 'string', default: '' },
   rounds: { type: 'string', default: '5' },
   seconds: { type: 'string', default: '1' },
-  'warm-up': { type: 'string', default: '20000' },
+  'warm-up': { type: 'string', default: WARM_UP_SECONDS_MAX },
   keys: { type: 'string', default: `${KEYS}` },
 });
-const countOf = (flag: 'rounds' | 'warm-up' | 'keys'): number => Math.ceil(positive(flag, options[flag]));
-const [rounds, warmUpRequests, keys] = [countOf('rounds'), countOf('warm-up'), countOf('keys')];
-const seconds = positive('seconds', options.seconds);
+const countOf = (flag: 'rounds' | 'keys'): number => Math.ceil(positive(flag, options[flag]));
+const [rounds, keys] = [countOf('rounds'), countOf('keys')];
+const [seconds, warmUpSeconds] = [
+  positive('seconds', options.seconds),
+  positive('warm-up', options['warm-up']),
+];
 const haproxyVersion =
   versionOf('haproxy', ['-v']) ?? fail('haproxy is not on the PATH; install it, or add /usr/sbin');
 const systems = chosenSystems();
@@ -89,7 +90,6 @@ function chosenSystems(): System[] {
   const build = (name: string, program: string, readLease?: string): System => ({
     name,
     deploy: () => deployKvorum(program, readLease),
-    needsWarmUp: true,
   });
   const all = [build('kvorum', programAt(CLI))];
   if (options.lease !== undefined) all.push(build('with a lease', programAt(CLI), options.lease));
@@ -118,7 +118,7 @@ async function measureWarm(warmRows: readonly Row[]): Promise<void> {
     const deployment = await system.deploy();
     running.push({ system, deployment });
     await deployment.fillKeys(workloadOf('SET', { keys }));
-    if (system.needsWarmUp) await warmUp(deployment);
+    for (const row of warmRows) if (deployment.ports[row.route] !== undefined) await warmUp(deployment, row);
   }
   for (let round = 1; round <= rounds; round++, running.reverse()) {
     showProgress(`round ${round} of ${rounds}`);
@@ -137,12 +137,10 @@ async function measureWarm(warmRows: readonly Row[]): Promise<void> {
   for (const { deployment } of running) await deployment.stop();
 }
 
-async function warmUp(deployment: Deployment): Promise<void> {
-  for (const route of (['leader', 'follower', 'gateway'] as const).filter((each) => deployment.ports[each]))
-    for (const row of rowsOf(route, { clients: WARM_UP_CLIENTS })) {
-      const { grant, nextKey } = eachKey(0, warmUpRequests);
-      await measure(deployment, row, { grant, nextKey: () => nextKey() % keys });
-    }
+function warmUp(deployment: Deployment, row: Row): Promise<void> {
+  const costOf = async (window: number): Promise<number> =>
+    (await measure(deployment, row, randomKeysFor(keys, window)))[FIGURES.indexOf('nodes µs')] ?? Number.NaN;
+  return untilSteady(costOf, seconds, warmUpSeconds);
 }
 
 async function measureCold(row: Row): Promise<void> {

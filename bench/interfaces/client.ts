@@ -4,12 +4,12 @@
  */
 import { strictEqual } from 'node:assert';
 import { randomBytes } from 'node:crypto';
-import { dirname, join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { Redis } from 'ioredis';
 import type * as Client from '../../src/client/index.ts';
 import { programAt } from '../options.ts';
 import { CLI, HOST } from '../processes.ts';
+import { openClient } from '../routes/clients.ts';
+import { untilSteady } from '../steady.ts';
 import { startKvorumSystem } from '../systems.ts';
 import { valueOf } from '../workloads.ts';
 import { type Case, concurrently, repeated, type Subjects } from './case.ts';
@@ -18,8 +18,6 @@ const VALUE = valueOf(0);
 const CALLERS = 50;
 const CALLS_PER_CALLER = 10;
 const FILL_KEYS = 1000;
-/** V8 needs thousands of requests to optimize the client and the node. */
-const WARM_UP_FACTOR = 3;
 
 type Work = () => Promise<unknown>;
 /** The number of items, and how `connect()` and ioredis handle them. */
@@ -259,18 +257,16 @@ const PLANS: readonly (readonly [name: string, unit: string, smallSize: number, 
 export function clientCases(seconds: number, against: string | undefined): Case[] {
   async function start(path: string, plan: Planner, size: number): Promise<Required<Subjects>> {
     const program = programAt(path);
-    const entry = pathToFileURL(join(dirname(program), '../client/index.js'));
-    const { connect } = (await import(entry.href)) as typeof Client;
     const { leader, settle, stop } = await startKvorumSystem(1, { program, flags: ['--proxy'] });
     const [kv, redis] = [
-      await connect(leader.url ?? ''),
+      await openClient(program, leader.url ?? ''),
       new Redis({ host: HOST, port: leader.port, retryStrategy: null }),
     ];
     const [items, kvorum, ofRedis] = await plan(kv, redis, size);
     const peer = against === undefined ? ofRedis : undefined;
     const pids = [process.pid, leader.process.pid];
     for (const work of [kvorum, peer])
-      if (work !== undefined) await repeated([], WARM_UP_FACTOR * seconds, items, work)();
+      if (work !== undefined) await untilSteady((window) => repeated(pids, window, items, work)(), seconds);
     await settle();
     return {
       kvorum: repeated(pids, seconds, items, kvorum),

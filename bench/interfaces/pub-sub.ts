@@ -5,11 +5,11 @@ import { Redis } from 'ioredis';
 import { HOST } from '../processes.ts';
 import { encode } from '../resp-load.ts';
 import { redisOf, type Running, startKvorumSystem } from '../systems.ts';
+import { untilSteady } from '../steady.ts';
 import { valueOf } from '../workloads.ts';
 import { type Case, concurrently, type Measurement, repeated } from './case.ts';
 
 const MESSAGE = valueOf(0);
-const WARM_UP_FACTOR = 4;
 
 async function subscribe(
   { leader, stop }: Running,
@@ -30,7 +30,7 @@ async function subscribe(
     [missing, delivered] = [roundBytes, Promise.withResolvers()];
     return Promise.all([delivered.promise, concurrently(depth, () => publisher.publish('news', MESSAGE))]);
   };
-  await repeated([], WARM_UP_FACTOR * seconds, 1, round)();
+  await untilSteady((window) => repeated([leader.process.pid], window, 1, round)(), seconds);
   return {
     measure: repeated([leader.process.pid], seconds, subscribers * depth, round),
     close() {

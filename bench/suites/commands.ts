@@ -4,14 +4,12 @@
  * concurrently.
  */
 import { execFileSync } from 'node:child_process';
-import { eachKey, randomKeysFor, withClients } from '../load.ts';
-import type { Report, Sample } from '../results.ts';
+import { randomKeysFor, withClients } from '../load.ts';
+import { type Report, type Sample, totalCpuOf } from '../results.ts';
+import { untilSteady } from '../steady.ts';
 import { ask, type Running, type System } from '../systems.ts';
 import { watchUsage } from '../usage.ts';
-import { COLLECTION, OPERATIONS, titleOf, type Workload, workloadOf } from '../workloads.ts';
-
-/** Length of the warm-up before each measurement, as a share of the measurement. */
-const WARM_UP_SHARE = 1 / 3;
+import { COLLECTION, OPERATIONS, titleOf, type Workload } from '../workloads.ts';
 
 export interface Started {
   readonly system: System;
@@ -20,22 +18,16 @@ export interface Started {
   readonly filledSizes: Set<number>;
 }
 
-/** Starts the systems that support one of the workloads, and has each kvorum commit `warmUpEntries`. */
+/** Starts the systems that support one of the workloads. */
 export async function startSystems(
   systems: readonly System[],
   workloads: readonly Workload[],
-  warmUpEntries: number,
   report: Report,
 ): Promise<Started[]> {
   const started = await Promise.all(
     systems
       .filter((system) => workloads.some((workload) => supports(system, workload)))
       .map(async (system) => ({ system, running: await system.start(), filledSizes: new Set<number>() })),
-  );
-  await Promise.all(
-    started
-      .filter(({ system }) => system.kind === 'kvorum')
-      .map(({ running }) => warmUp(running, Math.max(...workloads.map(({ keys }) => keys)), warmUpEntries)),
   );
   if (report.together === true) for (const { running } of started) shareCore(running);
   return started;
@@ -44,6 +36,7 @@ export async function startSystems(
 export async function runWorkloads(
   started: readonly Started[],
   workloads: readonly Workload[],
+  warmUpSeconds: number,
   report: Report,
 ): Promise<void> {
   const turns = report.together === true ? [started] : started.map((each) => [each]);
@@ -59,7 +52,12 @@ export async function runWorkloads(
       }
       await Promise.all(
         able.map(async ({ system, running }) =>
-          record(report, system.name, workload, await measure(running, workload, report.seconds)),
+          record(
+            report,
+            system.name,
+            workload,
+            await measure(running, workload, report.seconds, warmUpSeconds),
+          ),
         ),
       );
       for (const { system, running } of able) {
@@ -85,32 +83,26 @@ function supports({ kind, nodes }: System, { verb, atFollowers }: Workload): boo
   return nodes > 1 || !atFollowers;
 }
 
-/**
- * Warms up the JIT compiler with SETs from one client, so that each is a log entry. V8 takes tens of
- * thousands of entries to optimize all the code that runs once per entry.
- */
-export async function warmUp({ connect }: Running, keys: number, entries: number): Promise<void> {
-  const { grant, nextKey } = eachKey(0, entries);
-  await withClients(workloadOf('SET', { clients: 1 }), connect, (run) =>
-    run({ grant, nextKey: () => nextKey() % keys }),
-  );
-}
-
-function measure(
+/** Measures the workload as soon as its cost is steady. */
+export function measure(
   { connect, leader, followers }: Running,
   workload: Workload,
   seconds: number,
+  warmUpSeconds: number,
 ): Promise<Sample> {
   return withClients(workload, connect, async (run) => {
-    await run(randomKeysFor(workload.keys, seconds * WARM_UP_SHARE));
-    const servers = [leader, ...followers].map((server) => watchUsage(server.process.pid));
-    const generator = watchUsage(process.pid);
-    const timing = await run(randomKeysFor(workload.keys, seconds));
-    return {
-      ...timing,
-      generator: generator(timing.operations),
-      servers: servers.map((usage) => usage(timing.operations)),
+    const sampleOf = async (duration: number): Promise<Sample> => {
+      const servers = [leader, ...followers].map((server) => watchUsage(server.process.pid));
+      const generator = watchUsage(process.pid);
+      const timing = await run(randomKeysFor(workload.keys, duration));
+      return {
+        ...timing,
+        generator: generator(timing.operations),
+        servers: servers.map((usage) => usage(timing.operations)),
+      };
     };
+    await untilSteady(async (window) => totalCpuOf(await sampleOf(window)), seconds, warmUpSeconds);
+    return sampleOf(seconds);
   });
 }
 

@@ -26,7 +26,7 @@ const values = cross(
 );
 const features = [
   ...cross(['GET'], { atFollowers: true }, { atFollowers: true, ...PIPELINED }),
-  ...cross(['EVAL', 'MULTI', 'PUBLISH', 'BLPOP'], {}),
+  ...cross(['EVAL', 'MULTI', 'MULTI writes', 'PUBLISH', 'BLPOP'], {}),
   workloadOf('BLPOP', { clients: 1 }),
 ];
 
@@ -55,7 +55,7 @@ export const SUITES: ReadonlyMap<string, Suite> = new Map<string, Suite>([
   ['restart', { scenarios: [{ nodes: 1, keys: 1e6, unit: 'keys to load', measure: restarts }] }],
   ['collections', { scenarios: COLLECTIONS }],
   ['costs', { scenarios: COSTS }],
-  ['scripts', { workloads: cross(['EVAL empty', 'EVAL'], PIPELINED) }],
+  ['scripts', { workloads: cross(['EVAL empty', 'EVAL', 'EVALSHA limiter'], PIPELINED) }],
   ['clients', { workloads: clients }],
   ['features', { workloads: features }],
   ['types', { workloads: types }],

@@ -23,7 +23,7 @@ test.runIf(hasTool('redis-server'))(
   async () => {
     const out = folder();
     const tiny =
-      '--suite core,types,json,features,scripts,size,collections,costs --only redis-1,kvorum-1 --keys 200 --seconds 0.01 --rounds 1 --warm-up 10';
+      '--suite core,types,json,features,scripts,size,collections,costs --only redis-1,kvorum-1 --keys 200 --seconds 0.01 --rounds 1 --warm-up 0.01';
     const printed = await run(process.execPath, [
       join(ROOT, 'bench/main.ts'),
       ...tiny.split(' '),
@@ -42,7 +42,7 @@ test.runIf(hasTool('redis-server'))(
 );
 
 test.runIf(REDIS_8 !== undefined)('the benchmark compares three nodes with replicated Redis', async () => {
-  const tiny = '--suite core --only redis8-3,kvorum-3 --keys 200 --seconds 0.01 --rounds 1 --warm-up 10';
+  const tiny = '--suite core --only redis8-3,kvorum-3 --keys 200 --seconds 0.01 --rounds 1 --warm-up 0.01';
   const printed = await run(process.execPath, [
     join(ROOT, 'bench/main.ts'),
     ...tiny.split(' '),

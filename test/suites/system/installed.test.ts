@@ -40,7 +40,7 @@ test('it replaces a leader that is cut off from the other nodes', async () => {
 
 test.runIf(hasTool('haproxy'))('its benchmark reports each kind of load', async () => {
   const program = join(import.meta.dirname, '../../../bench/installed/main.ts');
-  const tiny = '--rounds 1 --seconds 0.05 --warm-up 10 --keys 1000 --match SET.c=50.P=1(,|$)';
+  const tiny = '--rounds 1 --seconds 0.05 --warm-up 0.05 --keys 1000 --match SET.c=50.P=1(,|$)';
   const printed = await run(process.execPath, [program, ...tiny.split(' ')]);
   for (const title of ['follower: SET c=50 P=1', '2000 per second', 'cold'])
     expect(printed).toMatch(new RegExp(`${title} +\\| kvorum +\\| \\d`));
