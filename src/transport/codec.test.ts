@@ -100,6 +100,26 @@ test.each([[[2 ** 20]], [[3, 2 ** 20, 2 ** 21, 0, 5]]])(
   },
 );
 
+test('a flipped bit anywhere in an append with long payloads is detected, and nothing is delivered', () => {
+  const entries = [5000, 3, 4096, 7].map((length, at) => ({
+    index: asIndex(at + 1),
+    term: asTerm(1),
+    type: EntryType.batch,
+    payload: Buffer.alloc(length, at + 1),
+  }));
+  const [prevIndex, prevTerm, commit] = [asIndex(0), asTerm(0), asIndex(0)];
+  const append = { type: 'append', term: asTerm(1), prevIndex, prevTerm, commit, entries } as const;
+  const frame = Buffer.concat(encodeFrame(from, to, append));
+  expect(frame.readUInt32LE(0)).toBe(crc32(frame.subarray(4)));
+  // Other tests cover the prefix.
+  for (let at = 10; at < frame.length; at++) {
+    frame[at]! ^= 1 << (at % 8);
+    const decoder = new FrameDecoder(() => expect.unreachable());
+    expect(() => decoder.push(frame)).toThrow(/checksum/);
+    frame[at]! ^= 1 << (at % 8);
+  }
+});
+
 describe('rejects a frame, and reports the reason, if it has', () => {
   const cases: readonly (readonly [string, Buffer, RegExp])[] = [
     [

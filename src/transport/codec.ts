@@ -35,7 +35,7 @@ import {
   invariant,
   InvariantError,
 } from '../raft/types.ts';
-import { crc32 } from '../wal/checksum.ts';
+import { crc32, crc32OfPayload, LONG_PAYLOAD_BYTES } from '../wal/checksum.ts';
 
 /** Version of the frame format. A receiver rejects any other. */
 export const FRAME_FORMAT = 1;
@@ -55,8 +55,6 @@ const CRC_BYTES = 4;
  */
 const SMALL_FRAME_BYTES = PREFIX_BYTES + 8 + 2 * 65 + 5 * 8;
 const ENTRY_HEAD_BYTES = 13;
-/** Payloads of this size are not copied into a frame. */
-const SHARED_BYTES_MIN: number = 1024 * 1024;
 const TWO_TO_32 = 2 ** 32;
 
 /** The numbers are part of the wire format. Never reuse one for another message. */
@@ -82,6 +80,7 @@ const TYPE_MAX = TYPE.recoveryReply;
 
 const SNAPSHOT_STATUS = ['installed', 'fetching', 'failed'] as const;
 const NO_PAYLOAD = Buffer.alloc(0);
+const NO_ENTRIES: readonly Entry[] = [];
 
 /** The bytes are not a valid frame. The message describes why. The stream must be closed. */
 export class FrameError extends Error {
@@ -118,7 +117,7 @@ function frameBytes(message: Message): number {
   if (message.type !== 'append') return SMALL_FRAME_BYTES;
   let bytes = SMALL_FRAME_BYTES;
   for (const { payload } of message.entries)
-    bytes += ENTRY_HEAD_BYTES + (payload.length < SHARED_BYTES_MIN ? payload.length : 0);
+    bytes += ENTRY_HEAD_BYTES + (payload.length < LONG_PAYLOAD_BYTES ? payload.length : 0);
   return bytes;
 }
 
@@ -263,7 +262,7 @@ class Writer {
   /** A length of 4 bytes, then the bytes. */
   bytes(value: Uint8Array): void {
     this.u32(value.length);
-    if (value.length >= SHARED_BYTES_MIN) {
+    if (value.length >= LONG_PAYLOAD_BYTES) {
       this.#shared.push({ at: this.#at, payload: value });
       return;
     }
@@ -277,18 +276,17 @@ class Writer {
     const chunks: Uint8Array[] = [];
     let start = 0;
     let bytes = this.#at;
-    for (const { at, payload } of this.#shared) {
-      chunks.push(buffer.subarray(start, at), payload);
-      start = at;
-      bytes += payload.length;
-    }
-    if (start < this.#at) chunks.push(buffer.subarray(start, this.#at));
+    for (const { payload } of this.#shared) bytes += payload.length;
     invariant(bytes <= FRAME_BYTES_MAX, () => `a frame of ${bytes} B exceeds ${FRAME_BYTES_MAX} B`);
     putU32(buffer, 4, bytes);
     let checksum = 0;
-    for (const chunk of chunks)
-      checksum = crc32(chunk, chunk === chunks[0] ? CRC_BYTES : 0, chunk.length, checksum);
-    putU32(buffer, 0, checksum);
+    for (const { at, payload } of this.#shared) {
+      chunks.push(buffer.subarray(start, at), payload);
+      checksum = crc32OfPayload(payload, crc32(buffer, Math.max(start, CRC_BYTES), at, checksum));
+      start = at;
+    }
+    if (start < this.#at) chunks.push(buffer.subarray(start, this.#at));
+    putU32(buffer, 0, crc32(buffer, Math.max(start, CRC_BYTES), this.#at, checksum));
     return chunks;
   }
 
@@ -398,27 +396,46 @@ export class FrameDecoder {
     if (!this.#stopped) this.#rest = at === bytes.length ? NO_PAYLOAD : Buffer.from(bytes.subarray(at));
   }
 
-  #decode(frame: Buffer, owned: boolean): void {
-    const stored = frame.readUInt32LE(0);
-    const computed = crc32(frame, CRC_BYTES, frame.length, 0);
-    if (stored !== computed) {
-      throw new FrameError(
-        `frame of ${frame.length} B has checksum ${computed}, but its header has ${stored}`,
-      );
+  /**
+   * Reads a frame before it checks it, so that the log gets the checksums of the payloads without reading
+   * them again. Nothing is delivered before the check.
+   */
+  #decode(received: Buffer, owned: boolean): void {
+    const type = received.readUInt8(9);
+    const frame = type === TYPE.append && !owned ? copyOf(received) : received;
+    const reader = new Reader(frame);
+    let message: Message | undefined;
+    let from: NodeId;
+    let to: NodeId;
+    try {
+      const term = asTerm(reader.number());
+      from = this.#from = reader.id(this.#from);
+      to = this.#to = reader.id(this.#to);
+      if (type !== TYPE.linkHeartbeat) message = readMessage(reader, type, term);
+    } finally {
+      // A wrong checksum is the better explanation of any other error.
+      verifyChecksum(frame, message?.type === 'append' ? message.entries : NO_ENTRIES);
     }
-    const type = frame.readUInt8(9);
-    const reader = new Reader(type === TYPE.append && !owned ? copyOf(frame) : frame);
-    const term = asTerm(reader.number());
-    const from = (this.#from = reader.id(this.#from));
-    const to = (this.#to = reader.id(this.#to));
-    if (type === TYPE.linkHeartbeat) {
-      if (reader.left > 0) this.#onHealthReport(from, to, reader.bytes());
-      return;
-    }
-    const message = readMessage(reader, type, term);
-    reader.end();
-    this.#handler(from, to, message);
+    if (message !== undefined) {
+      reader.end();
+      this.#handler(from, to, message);
+    } else if (reader.left > 0) this.#onHealthReport(from, to, reader.bytes());
   }
+}
+
+/** `entries`: those whose payloads are views of the frame. */
+function verifyChecksum(frame: Buffer, entries: readonly Entry[]): void {
+  let [computed, start] = [0, CRC_BYTES];
+  for (const { payload } of entries) {
+    if (payload.length < LONG_PAYLOAD_BYTES) continue;
+    const at = payload.byteOffset - frame.byteOffset;
+    computed = crc32OfPayload(payload, crc32(frame, start, at, computed));
+    start = at + payload.length;
+  }
+  computed = crc32(frame, start, frame.length, computed);
+  const stored = frame.readUInt32LE(0);
+  if (stored !== computed)
+    throw new FrameError(`frame of ${frame.length} B has checksum ${computed}, but its header has ${stored}`);
 }
 
 /** Returns the size of the frame whose prefix is at `at`, after checking the whole prefix. */

@@ -18,7 +18,7 @@
  */
 import * as zlib from 'node:zlib';
 import type { Entry, EntryType, Index, Term } from '../raft/types.ts';
-import { crc32 } from './checksum.ts';
+import { crc32, crc32OfPayload } from './checksum.ts';
 import { alignToSector, SECTOR_BYTES } from './storage.ts';
 
 export const RecordKind = {
@@ -134,7 +134,7 @@ export class BatchEncoder {
     for (const entry of batch.entries) {
       offsets.push(this.#base + this.#at);
       this.#buffer.set(entry.payload, this.#at + RECORD_HEAD_BYTES);
-      this.#seal(RecordKind.entry, entry.type, entry, entry.payload.length);
+      this.#seal(RecordKind.entry, entry.type, entry, entry.payload);
       last = entry;
     }
     this.#mark(RecordKind.end, last, number, batch.commit);
@@ -157,11 +157,15 @@ export class BatchEncoder {
   #mark(kind: RecordKind, position: Position, first: number, second: number): void {
     this.#putU64(first, this.#at + RECORD_HEAD_BYTES);
     this.#putU64(second, this.#at + RECORD_HEAD_BYTES + 8);
-    this.#seal(kind, 0, position, MARK_BYTES);
+    this.#seal(kind, 0, position, null);
   }
 
-  /** Writes the header of a record whose payload is in place, and advances to the next record. */
-  #seal(kind: RecordKind, type: EntryType, position: Position, payloadBytes: number): void {
+  /**
+   * Writes the header of a record whose payload is in place, and advances to the next record. `payload`: the
+   * entry's own bytes, or null for the two numbers of the other records.
+   */
+  #seal(kind: RecordKind, type: EntryType, position: Position, payload: Uint8Array | null): void {
+    const payloadBytes = payload?.length ?? MARK_BYTES;
     const buffer = this.#buffer;
     const view = this.#view;
     const at = this.#at;
@@ -173,7 +177,11 @@ export class BatchEncoder {
     view.setUint16(at + 14, 0);
     this.#putU64(position.term, at + 16);
     this.#putU64(position.index, at + 24);
-    this.#chain = crc32(buffer, at + 4, end, crcStart(this.#sequence, this.#base + at));
+    const start = crcStart(this.#sequence, this.#base + at);
+    this.#chain =
+      payload === null
+        ? crc32(buffer, at + 4, end, start)
+        : crc32OfPayload(payload, crc32(buffer, at + 4, at + RECORD_HEAD_BYTES, start));
     view.setUint32(at, this.#chain, true);
     this.#at = at + recordBytes(payloadBytes);
     for (let padding = end; padding < this.#at; padding++) buffer[padding] = 0;

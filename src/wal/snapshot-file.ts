@@ -13,6 +13,7 @@
 import * as zlib from 'node:zlib';
 import { decodeConfiguration, encodeConfiguration } from '../raft/configuration.ts';
 import { asIndex, asTerm, type SnapshotMeta } from '../raft/types.ts';
+import { combineCrc32 } from './checksum.ts';
 import { corrupt, WalError } from './errors.ts';
 import { decodePage, encodePage } from './page.ts';
 import { readExactly, SECTOR_BYTES, type StorageFile } from './storage.ts';
@@ -57,8 +58,11 @@ export class SnapshotEncoder {
     }
     const head = Buffer.alloc(BLOCK_HEAD_BYTES);
     head.writeUInt32LE(block.length, 0);
-    head.writeUInt32LE(zlib.crc32(block, this.#bytes >>> 0), 4);
-    return this.#count([head, block]);
+    const checksum = zlib.crc32(block);
+    head.writeUInt32LE(combineCrc32(this.#bytes, checksum, block.length), 4);
+    this.#digest = combineCrc32(zlib.crc32(head, this.#digest), checksum, block.length);
+    this.#bytes += head.length + block.length;
+    return [head, block];
   }
 
   /** Returns the end of the file, and the metadata that identifies the file from now on. */
