@@ -178,3 +178,21 @@ describe('the output buffer', () => {
     expect([long.overflowed, long.length < 100_000]).toEqual([true, true]);
   });
 });
+
+test('strings of some kilobytes keep their order, and count as memory of the client until they are taken', () => {
+  let grown = 0;
+  const writer = new RespWriter(undefined, null, () => grown++);
+  const values = [10_000, 5, 70_000, 60_000].map((length, at) => `${at}`.repeat(length));
+  const encoded = values.map((value) => `$${value.length}\r\n${value}\r\n`).join('');
+  for (const value of values) writer.bulk(value);
+  expect([writer.length, writer.sharedBytes, grown]).toEqual([encoded.length, 70_000, 2]);
+  let sent = '';
+  const sink = {
+    put: (bytes: Buffer, start: number, length: number) =>
+      void (sent += bytes.latin1Slice(start, start + length)),
+  };
+  writer.moveTo(sink, 9000);
+  expect(writer.sharedBytes).toBe(70_000);
+  writer.moveTo(sink, Infinity);
+  expect([sent === encoded, writer.length, writer.sharedBytes]).toEqual([true, 0, 0]);
+});

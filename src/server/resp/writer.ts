@@ -14,7 +14,8 @@
  * and further slabs return to the pool. `take` avoids that copy: the next replies are appended after the
  * taken bytes, and the slab is left to the garbage collector.
  *
- * A long string is not copied before the client fetches it: until then the writer shares it with the store.
+ * A string of several kilobytes is not copied before the client fetches it: until then the writer shares it
+ * with the store. Its only copy is then made just before the system call, which finds it in the CPU's cache.
  */
 import { writeLatin1 } from '../../store/base/latin1.ts';
 import { doubleText } from '../../store/base/double.ts';
@@ -26,6 +27,8 @@ const SLAB_BYTES_MIN = 4 * 1024;
 /** Slabs of a busy connection in bytes. One reply larger than this gets a slab of its own size. */
 const SLAB_BYTES_MAX = 64 * 1024;
 /** Strings of this length and longer are encoded only when they are taken. */
+const DEFERRED_BYTES_MIN = 8 * 1024;
+/** Strings of this length and longer count as memory of the store. Shorter ones count as the client's. */
 export const LONG_BYTES: number = 64 * 1024;
 /** Type byte, sign, 20 digits and CRLF twice: more than any header or number needs. */
 const HEADER_BYTES = 32;
@@ -80,7 +83,7 @@ export class RespWriter implements ReplyWriter {
 
   /**
    * `limit`: maximum buffered bytes, checked slab by slab. `onError`: returns the text to write.
-   * `onSlab`: called when a slab is full, or a long value was copied.
+   * `onSlab`: called when the memory of the buffered bytes has grown by several kilobytes.
    */
   constructor(
     limit: number = OUTPUT_BYTES_MAX,
@@ -183,7 +186,7 @@ export class RespWriter implements ReplyWriter {
       if (typeof source !== 'string') source.copy(target, at, start, end);
       else {
         writeLatin1(target, at, source.slice(start, end));
-        this.#longBytes -= end - start;
+        if (source.length >= LONG_BYTES) this.#longBytes -= end - start;
       }
       at += end - start;
       if (end < part.end) break;
@@ -219,9 +222,9 @@ export class RespWriter implements ReplyWriter {
       return;
     }
     const size = value.length;
-    const long = size >= LONG_BYTES;
-    if (!this.#header(0x24, size, long ? 0 : size)) return;
-    if (!long) this.#text(value);
+    const isDeferred = size >= DEFERRED_BYTES_MIN;
+    if (!this.#header(0x24, size, isDeferred ? 0 : size)) return;
+    if (!isDeferred) this.#text(value);
     else if (!this.#appendShared(value)) return;
     this.#crlf();
   }
@@ -297,7 +300,7 @@ export class RespWriter implements ReplyWriter {
   /** Writes an already encoded reply or push. */
   raw(bytes: string): void {
     // All subscribers share the string of a long message.
-    if (bytes.length >= LONG_BYTES) this.#appendShared(bytes);
+    if (bytes.length >= DEFERRED_BYTES_MIN) this.#appendShared(bytes);
     else if (this.#reserve(bytes.length)) this.#text(bytes);
   }
 
@@ -381,8 +384,9 @@ export class RespWriter implements ReplyWriter {
     this.#endPart(false);
     this.#full.push({ source: value, start: 0, end: value.length, endsSlab: false });
     this.#fullBytes += value.length;
-    this.#longBytes += value.length;
-    return true;
+    if (value.length >= LONG_BYTES) this.#longBytes += value.length;
+    else this.#onSlab?.();
+    return !this.#overflowed;
   }
 
   #endPart(endsSlab: boolean): void {
