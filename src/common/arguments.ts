@@ -108,5 +108,8 @@ export function toArgument(arg: Argument): string {
 export function toArguments(args: readonly Argument[]): string[] {
   if (!Array.isArray(args) || args.length === 0)
     throw invalidArgument('execute', args, "an array of a command and its arguments, such as ['GET', 'a']");
-  return Array.from(args, toArgument);
+  // `Array.from` takes as long as a short command, and `map` would skip holes instead of rejecting them.
+  const stored: string[] = [];
+  for (const arg of args as readonly Argument[]) stored.push(toArgument(arg));
+  return stored;
 }

@@ -43,6 +43,9 @@ export class ScriptBudget {
    * is the same on every node, regardless of what was cached earlier.
    */
   #paid: LruTable<string, true> | null = null;
+  /** The code of the last call, and its size. Most entries run only one, and need no table. */
+  #lastText: string | null = null;
+  #lastBytes = 0;
 
   constructor(stepsMax: number = ENTRY_STEPS_MAX) {
     this.#stepsMax = stepsMax;
@@ -63,7 +66,7 @@ export class ScriptBudget {
   /** Resets the budget. */
   renew(): void {
     this.#steps = 0;
-    this.#paid = null;
+    this.#paid = this.#lastText = null;
   }
 
   /** `stopped`: whether the script exceeded the step limit of a single run, which exhausts the budget. */
@@ -74,9 +77,15 @@ export class ScriptBudget {
 
   /** Charges for compiling or loading code, unless this budget has already been charged for it. */
   payFor(text: string, { steps, stopped, bytes }: CodeCost): void {
-    this.#paid ??= new LruTable(IMAGES_MAX, IMAGE_BYTES_MAX);
-    if (this.#paid.use(text) !== undefined) return;
-    this.#paid.add(text, true, bytes);
+    if (text === this.#lastText) return;
+    if (this.#paid === null && this.#lastText !== null) {
+      this.#paid = new LruTable(IMAGES_MAX, IMAGE_BYTES_MAX);
+      this.#paid.add(this.#lastText, true, this.#lastBytes);
+    }
+    this.#lastText = text;
+    this.#lastBytes = bytes;
+    if (this.#paid?.use(text) !== undefined) return;
+    this.#paid?.add(text, true, bytes);
     this.spend(steps, stopped);
     meter.work(steps);
   }
