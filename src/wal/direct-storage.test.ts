@@ -1,5 +1,4 @@
-import { constants, readdirSync, readFileSync, readlinkSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { type FileHandle, open } from 'node:fs/promises';
+import { constants, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
 import { constants as osConstants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -13,7 +12,6 @@ import type { Append } from './appender.ts';
 import { canWriteDirectIn, hasDirectWrites } from './direct-io.ts';
 import { directStorage } from './direct-storage.ts';
 import { nodeStorage } from './node-storage.ts';
-import { makeZeros, ZEROS_STEP_BYTES } from './storage.ts';
 import { Wal, type WalOptions } from './wal.ts';
 import { isAnyThreadWriting, WRITE_BYTES_MAX } from './write-thread.ts';
 
@@ -25,16 +23,15 @@ class Log {
   readonly #faultFile = join(this.directory, 'fault');
   readonly #entries: Entry[] = [];
   readonly #options: WalOptions;
-  readonly storage = directStorage(MEMORY);
   wal!: Wal;
 
   constructor(segmentBytes: number) {
     const directory = join(this.directory, 'data');
-    this.#options = options(new FaultyStorage(), { directory, storage: this.storage, segmentBytes });
+    this.#options = options(new FaultyStorage(), { directory, storage: directStorage(MEMORY), segmentBytes });
   }
 
   /** Returns a log whose thread is in use. `fault` replaces its writes during {@link withFault}. */
-  static async open(fault = '', segmentBytes = 4 * ZEROS_STEP_BYTES): Promise<Log> {
+  static async open(fault = '', segmentBytes = 4 * WRITE_BYTES_MAX): Promise<Log> {
     const log = new Log(segmentBytes);
     const isFaulty = `const isFaulty = () => fs.existsSync(${JSON.stringify(log.#faultFile)});`;
     onTestFinished(hookDirectWrites(`${isFaulty} if (isFaulty()) { ${fault} } return write();`));
@@ -146,45 +143,6 @@ describe.runIf(await canWriteDirectIn(tmpdir()))('direct writes', () => {
     expect(direct).toBeGreaterThan(0);
     expect(await log.append(WRITE_BYTES_MAX)).toBe(false);
     await log.verify();
-  });
-
-  test('store batches of megabytes, across segments', async () => {
-    const log = await Log.open();
-    const wereDirect: boolean[] = [];
-    while (wereDirect.length < 8) {
-      await log.untilDirect();
-      wereDirect.push(await log.append(1_500_001));
-    }
-    expect(wereDirect).toContain(true);
-    await log.verify();
-  });
-
-  test.each([
-    ['succeed', null, 0],
-    ['fail', () => Promise.reject(new Error('no direct write')), 2],
-    ['are short', () => Promise.resolve({ bytesWritten: 4096 }), 2],
-  ])('leave a new segment with allocated zeros if they %s', async (_, fault, bufferedSteps) => {
-    const log = await Log.open();
-    const path = join(log.directory, 'zeros');
-    await using probe = await open(path, 'w');
-    const prototype = Object.getPrototypeOf(probe) as FileHandle;
-    const write = Reflect.get(prototype, 'write') as (...args: unknown[]) => Promise<unknown>;
-    const buffered: unknown[] = [];
-    using _spy = vi.spyOn(prototype, 'write').mockImplementation(function (
-      this: FileHandle,
-      ...args: unknown[]
-    ) {
-      const [bytes, , length, position] = args as [Uint8Array, number, number, number];
-      const isDirect = bytes.buffer instanceof SharedArrayBuffer;
-      if (readlinkSync(`/proc/self/fd/${this.fd}`) !== path) return write.apply(this, args);
-      if (!isDirect && length === ZEROS_STEP_BYTES) buffered.push(position);
-      return isDirect && position > 0 && fault !== null ? fault() : write.apply(this, args);
-    } as FileHandle['write']);
-    const bytes = 3 * ZEROS_STEP_BYTES + 512;
-    await (await makeZeros(log.storage, path, bytes)).close();
-    expect(buffered).toHaveLength(bufferedSteps);
-    expect(readFileSync(path).equals(Buffer.alloc(bytes))).toBe(true);
-    expect(512 * statSync(path).blocks).toBeGreaterThanOrEqual(bytes);
   });
 
   test('wait until a sync has covered all buffered writes, including those before the file was opened', async () => {

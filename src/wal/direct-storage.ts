@@ -10,10 +10,7 @@
  * - The node runs with `--fsync always`, on Node and on Linux other than 6.15 and 6.16.
  * - The file system is ext4 or XFS, so a container needs a volume.
  * - `--memory` is at least 512 MiB, and neither `ulimit -v` nor `ulimit -d` (`LimitAS`, `LimitDATA`) is set.
- * - The batch has at most 8 MiB, and is not among the first 100.
- *
- * The zeros of a new segment are then written directly too. In the page cache, they would take as much CPU
- * time as the entries that replace them.
+ * - The batch has at most 1 MiB, and is not among the first 100.
  *
  * A direct write makes only its own bytes durable, and bypasses the page cache. So it never overlaps with a
  * buffered write, and starts only when a sync has covered all of those, including any of an earlier process.
@@ -26,9 +23,9 @@ import { constants as osConstants } from 'node:os';
 import { getSystemErrorMessage, getSystemErrorName } from 'node:util';
 import { isAddressSpaceLimited } from '../memory/address-space.ts';
 import { invariant } from '../raft/types.ts';
-import { alignedBytes, canWriteDirectIn, hasDirectWrites } from './direct-io.ts';
+import { canWriteDirectIn, hasDirectWrites } from './direct-io.ts';
 import { closeQuietly, diskStorage, type FileParts, NodeFile } from './node-storage.ts';
-import { type OnDurable, type Storage, ZEROS_STEP_BYTES } from './storage.ts';
+import type { OnDurable, Storage } from './storage.ts';
 import { type NextTick, WRITE_BYTES_MAX, WriteThread } from './write-thread.ts';
 
 /** Writes before the thread starts, so that it delays no startup and takes no memory on an unused node. */
@@ -43,7 +40,7 @@ export function directStorage(
   every?: Storage['every'],
 ): Storage {
   if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return diskStorage(undefined, every);
-  const shared: DirectWriteState = { writes: 0, thread: null, zeros: null, isSupported: true, nextTick };
+  const shared: DirectWriteState = { writes: 0, thread: null, isSupported: true, nextTick };
   const storage = diskStorage((...parts) => new DirectFile(parts, shared), every);
   return {
     ...storage,
@@ -59,7 +56,6 @@ interface DirectWriteState {
   /** Counts up to `START_WRITES`. */
   writes: number;
   thread: WriteThread | null;
-  zeros: Uint8Array | null;
   isSupported: boolean;
   readonly nextTick: NextTick;
 }
@@ -128,25 +124,6 @@ class DirectFile extends NodeFile {
     this.#write = { bytes, position, done };
     this.held?.beginWrite(position, bytes.length);
     this.#shared.thread?.write(this.#direct?.fd ?? -1, bytes, position, mayBlock, this.#onWritten);
-  }
-
-  async appendZeros(position: number): Promise<boolean> {
-    const shared = this.#shared;
-    if (!shared.isSupported || shared.thread === null) return false;
-    await (this.#opening ??= this.#openDirect());
-    if (this.guard.isStale) await this.guard.confirm();
-    if (this.#direct === null) return false;
-    let written: Uint8Array | null = null;
-    this.held?.beginWrite(position, ZEROS_STEP_BYTES);
-    try {
-      const zeros = (shared.zeros ??= alignedBytes(ZEROS_STEP_BYTES));
-      const { bytesWritten } = await this.#direct.write(zeros, 0, zeros.length, position);
-      if (bytesWritten === zeros.length) written = zeros;
-    } catch {
-      // The buffered write of the same bytes reports a lasting error.
-    }
-    this.held?.endWrite(position, ZEROS_STEP_BYTES, written);
-    return written !== null;
   }
 
   /** After a failure, this file does without direct writes, and the next one tries again. */

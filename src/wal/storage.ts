@@ -52,11 +52,6 @@ export interface StorageFile {
    * event loop has nothing else to do, and may wait briefly for the write.
    */
   writeDirect?(bytes: Uint8Array, position: number, mayBlock: boolean, done: OnDurable): void;
-  /**
-   * Appends {@link ZEROS_STEP_BYTES} zeros durably to a file that has had no other writes, at less cost than
-   * `write` and `sync`. Resolves to false if that was not possible; those two then have to do it.
-   */
-  appendZeros?(position: number): Promise<boolean>;
   /** Size in bytes. */
   size(): Promise<number>;
   /**
@@ -137,7 +132,7 @@ export interface Storage {
   random(bytes: number): Buffer;
 }
 
-export const ZEROS_STEP_BYTES: number = 1024 * 1024;
+const ZEROS_STEP_BYTES = 1024 * 1024;
 const zeros = new Uint8Array(ZEROS_STEP_BYTES);
 
 /**
@@ -170,10 +165,7 @@ export async function makeZeros(
 ): Promise<StorageFile> {
   const file = await storage.open(path, 'create').catch(failedTo('create', path));
   try {
-    let at = 0;
-    while (file.appendZeros !== undefined && at + ZEROS_STEP_BYTES <= bytes && (await file.appendZeros(at)))
-      at += ZEROS_STEP_BYTES;
-    await writeZeros(file, at, bytes, inSteps);
+    await writeZeros(file, 0, bytes, inSteps);
     if (!inSteps) await file.sync();
     return file;
   } catch (error) {

@@ -15,8 +15,8 @@
 import { Worker } from 'node:worker_threads';
 import { alignedBytes } from './direct-io.ts';
 
-/** Size of the memory that is shared with the thread: two full batches. Only its used pages are resident. */
-export const WRITE_BYTES_MAX: number = 8 * 1024 * 1024;
+/** Size of the memory that is shared with the thread. */
+export const WRITE_BYTES_MAX: number = 1024 * 1024;
 /** Longest time for which a write blocks the event loop. */
 export const WAIT_MS_MAX = 1;
 
