@@ -16,7 +16,7 @@ const FOLDERS = [
   'store',
   'transport',
   'wal',
-  ...['base', 'encoding', 'keyspace', 'replicated', 'scripts', 'types'].map((name) => `store/${name}`),
+  ...['base', 'encoding', 'keyspace', 'replicated', 'types'].map((name) => `store/${name}`),
   ...['abandonment', 'activity', 'clients', 'engine', 'links', 'resp', 'routing', 'sockets', 'watch'].map(
     (name) => `server/${name}`,
   ),

@@ -179,10 +179,10 @@ describe('the output buffer', () => {
   });
 });
 
-test('strings of some kilobytes keep their order, and count as memory of the client until they are taken', () => {
+test('deferred strings keep their order, and count as memory of the client until they are taken', () => {
   let grown = 0;
   const writer = new RespWriter(undefined, null, () => grown++);
-  const values = [10_000, 5, 70_000, 60_000].map((length, at) => `${at}`.repeat(length));
+  const values = [40_000, 5, 70_000, 60_000].map((length, at) => `${at}`.repeat(length));
   const encoded = values.map((value) => `$${value.length}\r\n${value}\r\n`).join('');
   for (const value of values) writer.bulk(value);
   expect([writer.length, writer.sharedBytes, grown]).toEqual([encoded.length, 70_000, 2]);

@@ -14,7 +14,7 @@
  * and further slabs return to the pool. `take` avoids that copy: the next replies are appended after the
  * taken bytes, and the slab is left to the garbage collector.
  *
- * A string of several kilobytes is not copied before the client fetches it: until then the writer shares it
+ * A string of tens of kilobytes is not copied before the client fetches it: until then the writer shares it
  * with the store. Its only copy is then made just before the system call, which finds it in the CPU's cache.
  */
 import { writeLatin1 } from '../../store/base/latin1.ts';
@@ -26,8 +26,8 @@ import { bufferPool } from '../buffer-pool.ts';
 const SLAB_BYTES_MIN = 4 * 1024;
 /** Slabs of a busy connection in bytes. One reply larger than this gets a slab of its own size. */
 const SLAB_BYTES_MAX = 64 * 1024;
-/** Strings of this length and longer are encoded only when they are taken. */
-const DEFERRED_BYTES_MIN = 8 * 1024;
+/** Strings of this length and longer are encoded only when they are taken. For 10 kB, that is slower. */
+const DEFERRED_BYTES_MIN = 32 * 1024;
 /** Strings of this length and longer count as memory of the store. Shorter ones count as the client's. */
 export const LONG_BYTES: number = 64 * 1024;
 /** Type byte, sign, 20 digits and CRLF twice: more than any header or number needs. */
