@@ -187,19 +187,22 @@ function conditionOf(given: GivenCondition, at: number): Condition {
   if (lock !== undefined)
     return { key: bytesFrom(lock, NO_BASE64), of: 'token', comparison: '=', operands: [String(token)] };
   const key = bytesFrom(given.key, NO_BASE64);
-  if ([exists, version, createVersion, lease, value].filter((field) => field !== undefined).length !== 1)
-    throw invalidRequest(
-      `body/if/${at} must have exactly one of exists, version, createVersion, lease and value`,
-    );
+  const subjects = [exists, version, createVersion, lease, value].filter((field) => field !== undefined);
   const comparison = compare ?? '=';
   const [element, another] = ELEMENTS.filter((field) => given[field] !== undefined);
   if (element !== undefined) {
-    if (value === undefined || another !== undefined || comparison !== '=')
-      throw invalidRequest(`body/if/${at} has ${element}, so it must have only a key and a value besides`);
+    if (value === undefined || subjects.length > 1 || another !== undefined || comparison !== '=')
+      throw invalidRequest(
+        `body/if/${at} has ${element}, so it needs key and value, and allows no other property`,
+      );
     const name = element === 'index' ? String(given.index) : given[element];
     const operands = [name, value].map((operand) => bytesFrom(operand, NO_BASE64));
     return { key, of: element, comparison, operands };
   }
+  if (subjects.length !== 1)
+    throw invalidRequest(
+      `body/if/${at} must have exactly one of exists, version, createVersion, lease and value`,
+    );
   if (version !== undefined) return { key, of: 'version', comparison, operands: [String(version)] };
   if (createVersion !== undefined)
     return { key, of: 'createVersion', comparison, operands: [String(createVersion)] };
