@@ -84,6 +84,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     typesOf: [],
     modules: [
       'server/addresses.ts',
+      'server/buffer-pool.ts',
       'server/links/protocol.ts',
       'server/metrics/exposition.ts',
       'server/sockets/output.ts',

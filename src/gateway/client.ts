@@ -3,6 +3,7 @@
  * state. `server/links/link.ts` explains the protocol.
  */
 import type { Socket } from 'node:net';
+import { bufferPool } from '../server/buffer-pool.ts';
 import {
   CHECKPOINT,
   FIRST_CREDIT_BYTES,
@@ -93,7 +94,7 @@ export class Client implements MemoryHolder {
   #messages = '';
 
   /** The output after the last checkpoint. */
-  #held: Buffer[] = [];
+  #held: { readonly buffer: Buffer; readonly length: number }[] = [];
   #heldBytes = 0;
   /** Whether the client has got output after the last checkpoint. */
   #isTorn = false;
@@ -292,7 +293,8 @@ export class Client implements MemoryHolder {
   #onOutput({ bytes, start, length }: Frame, holds: boolean): void {
     this.#outputBytes += length;
     if (holds) {
-      this.#held.push(Buffer.from(bytes.subarray(start, start + length)));
+      const buffer = bufferPool.acquire(length);
+      this.#held.push({ buffer, length: bytes.copy(buffer, 0, start, start + length) });
       this.#heldBytes += length;
     } else {
       this.#release();
@@ -304,7 +306,10 @@ export class Client implements MemoryHolder {
 
   #release(): void {
     if (this.#heldBytes === 0) return;
-    for (const bytes of this.#held.splice(0)) this.#output.write(bytes);
+    for (const { buffer, length } of this.#held.splice(0)) {
+      this.#output.put(buffer, 0, length);
+      bufferPool.release(buffer);
+    }
     this.#heldBytes = 0;
   }
 

@@ -36,3 +36,21 @@ test('frames arrive as they were written, however the bytes are divided', async 
     }),
   );
 });
+
+test('replies of megabytes pass through one small buffer', () => {
+  const buffers = new Set<ArrayBufferLike>();
+  let sentBytes = 0;
+  const writer = new FrameWriter(
+    () => {},
+    (bytes) => {
+      buffers.add(bytes.buffer);
+      sentBytes += bytes.length;
+    },
+  );
+  for (let turn = 0; turn < 3; turn++) {
+    writer.addBytes(FRAME.output, 1, Buffer.alloc(3_000_000));
+    writer.flush();
+  }
+  expect(sentBytes).toBeGreaterThan(9_000_000);
+  expect([...buffers].map(({ byteLength }) => byteLength < 2 ** 20)).toEqual([true]);
+});

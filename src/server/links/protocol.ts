@@ -73,7 +73,8 @@ export const OUTPUT_REPORT_BYTES: number = 32 * 1024;
 const HEADER_BYTES = 28;
 const PAYLOAD_BYTES_MAX: number = 32 * 1024;
 const BUFFER_BYTES = 1024;
-const KEPT_BUFFER_BYTES_MAX: number = 1024 * 1024;
+/** More is sent before the scheduled flush, so that one buffer serves replies of any size. */
+const BUFFERED_BYTES_MAX: number = 192 * 1024;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /** Starts an attempt. Its input begins with the requests that restore the client's state. */
@@ -186,7 +187,7 @@ function sizeAt(bytes: Buffer, at: number, end: number): number {
 export class FrameWriter {
   readonly #schedule: (flush: () => void) => void;
   readonly #send: (bytes: Buffer) => void;
-  #writer = new ByteWriter(BUFFER_BYTES);
+  readonly #writer = new ByteWriter(BUFFER_BYTES);
   /** Where the last frame starts, and its attempt if it is `output`; otherwise 0. */
   #last = 0;
   #outputOf = 0;
@@ -200,6 +201,7 @@ export class FrameWriter {
   add(type: number, attempt = 0, first = 0, second = 0, flags = 0, length = 0): void {
     const writer = this.#writer;
     if (writer.length === 0) this.#schedule(this.flush);
+    else if (writer.length > BUFFERED_BYTES_MAX) this.flush();
     this.#last = writer.length;
     this.#outputOf = type === FRAME.output ? attempt : 0;
     writer.byte(type);
@@ -229,7 +231,6 @@ export class FrameWriter {
       const part = text.slice(at, at + PAYLOAD_BYTES_MAX);
       this.add(FRAME.input, attempt, replied, taken, 0, part.length);
       this.#writer.characters(part);
-      if (this.#writer.length > KEPT_BUFFER_BYTES_MAX / 2) this.flush();
     }
   }
 
@@ -250,8 +251,7 @@ export class FrameWriter {
     const writer = this.#writer;
     if (writer.length === 0) return;
     this.#send(writer.view());
-    if (writer.length > KEPT_BUFFER_BYTES_MAX) this.#writer = new ByteWriter(BUFFER_BYTES);
-    else writer.truncate(0);
+    writer.truncate(0);
     this.#outputOf = 0;
   };
 }
