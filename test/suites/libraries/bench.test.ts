@@ -15,6 +15,9 @@ test('the benchmark of applications reports the load and the round trips of each
 
 test('the benchmark of durable jobs reports a steady flow and a backlog', async () => {
   const program = join(import.meta.dirname, '../../../bench/durable-jobs/main.ts');
-  const printed = await run(process.execPath, [program, ...'--callers 5 --jobs 20 --rounds 1'.split(' ')]);
+  const printed = await run(process.execPath, [
+    program,
+    ...'--callers 5 --jobs 20 --rounds 1 --warm-up 0.01'.split(' '),
+  ]);
   expect(printed).toMatch(/\| kvorum +\| \d/);
 });

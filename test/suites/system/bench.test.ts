@@ -71,6 +71,20 @@ test.runIf(process.platform === 'linux')(
   },
 );
 
+test.runIf(REDIS_8 !== undefined)(
+  'the benchmark of routes measures each load through each interface',
+  async () => {
+    const tiny = `--clients 2 --rounds 1 --seconds 0.01 --warm-up 0.01 --match (ET.60|transaction|limiter) --redis8 ${REDIS_8}`;
+    const printed = await run(process.execPath, argumentsOf(`routes/main.ts ${tiny}`));
+    expect(printed.match(/^\| [^|]+\| [^|]+(\| [\d.kM]+ +){5}\|/gm)).toHaveLength(16);
+  },
+);
+
+test('the benchmark of the warm-up reports a start and a failover', async () => {
+  const printed = await run(process.execPath, argumentsOf('warm-up.ts --seconds 0.1 --rounds 1'));
+  expect(printed).toMatch(/^\| kvorum( +\| [\d.k]+){4} +\|$/m);
+});
+
 test('the benchmark of blocking measures each call', async () => {
   const printed = await run(process.execPath, argumentsOf('blocking.ts --keys 100'));
   expect(printed).toMatch(/\| connect: mirror +\| \d/);
