@@ -81,10 +81,10 @@ export async function withClients<Result>(
 /** Returns a client for an application's function, which runs one operation and chooses its own key. */
 export function connectionOf(operate: () => Promise<unknown>): Connection {
   return {
-    send(nextKey, _count, done) {
+    send(nextKey, _count, settle) {
       // A plan counts operations by these calls.
       nextKey();
-      operate().then(() => done(), done);
+      operate().then(() => settle(), settle);
     },
     close() {},
   };

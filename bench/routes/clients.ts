@@ -26,14 +26,14 @@ function clientOf(
     .filter(([name]) => name !== 'MULTI' && name !== 'EXEC');
   const digitsOf = (number: number): string => String(Math.floor(number)).padStart(NUMBER.length, '0');
   return {
-    send(nextKey, _count, done) {
+    send(nextKey, _count, settle) {
       const [number, random] = [digitsOf(nextKey()), digitsOf(Math.random() * 10 ** RANDOM.length)];
       const filled = (template: Command): Arguments =>
         template.map((arg) =>
           arg.length < TEMPLATE_BYTES_MAX ? arg.replaceAll(NUMBER, number).replaceAll(RANDOM, random) : arg,
         ) as Arguments;
       const all = templates.map(filled);
-      send(all[0] as Arguments, all).then(() => done(), done);
+      send(all[0] as Arguments, all).then(() => settle(), settle);
     },
     close,
   };
@@ -50,6 +50,7 @@ export function connectHttp(url: string, workload: Workload, client: number): Co
   });
   const requestOf = (first: Arguments, all: readonly Arguments[]): Dispatcher.RequestOptions => {
     const [name, key, value = ''] = first;
+    // oxlint-disable-next-line unicorn/no-thenable -- the name of a field of the API
     if (all.length > 1) return post('/v1/transaction', { then: all });
     if (name === 'GET') return { method: 'GET', path: `/v1/kv/${key}` };
     return name === 'SET'
