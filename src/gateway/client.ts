@@ -3,7 +3,7 @@
  * state. `server/links/link.ts` explains the protocol.
  */
 import type { Socket } from 'node:net';
-import { bufferPool } from '../server/buffer-pool.ts';
+import { bufferPool, POOLED_BYTES_MIN } from '../server/buffer-pool.ts';
 import {
   CHECKPOINT,
   FIRST_CREDIT_BYTES,
@@ -293,7 +293,7 @@ export class Client implements MemoryHolder {
   #onOutput({ bytes, start, length }: Frame, holds: boolean): void {
     this.#outputBytes += length;
     if (holds) {
-      const buffer = bufferPool.acquire(length);
+      const buffer = length < POOLED_BYTES_MIN ? Buffer.allocUnsafe(length) : bufferPool.acquire(length);
       this.#held.push({ buffer, length: bytes.copy(buffer, 0, start, start + length) });
       this.#heldBytes += length;
     } else {

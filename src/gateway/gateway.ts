@@ -11,6 +11,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
+import { bufferPool } from '../server/buffer-pool.ts';
 import type { Address } from '../resp-client/address.ts';
 import type { Frame } from '../server/links/protocol.ts';
 import { Client, type ClientOwner, type CloseReason, type Slot } from './client.ts';
@@ -190,6 +191,7 @@ export class Gateway implements ClientOwner, ClusterListener {
   }
 
   #check(): void {
+    bufferPool.trim();
     this.#closeOverdue();
     if (this.cluster.current !== null) this.memory.evictStalled();
     for (const [reason, clients] of this.#closed) this.#options.logger.warn({ clients }, WARNINGS[reason]);

@@ -60,7 +60,7 @@ export class BufferPool {
   }
 
   /** Sets the limit. Drops the spares that exceed it, and those that were not needed since the last call. */
-  trim(spareBytesMax: number): void {
+  trim(spareBytesMax: number = this.#spareBytesMax): void {
     this.#spareBytesMax = spareBytesMax;
     for (const [size, sizeClass] of this.#classes) {
       const excess = Math.ceil((this.#spareBytes - spareBytesMax) / size);
