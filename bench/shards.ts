@@ -34,7 +34,7 @@ const fill = workloadOf('SET');
 const begin = (): Promise<Running> => startKvorumSystem(Number(options.nodes), {});
 const [alone, main, second, third] = [await begin(), await begin(), await begin(), await begin()];
 for (const shard of [alone, main, second, third])
-  await measureSteady(shard, fill, Number(options.seconds), Number(options['warm-up']));
+  await measureSteady([shard], fill, Number(options.seconds), Number(options['warm-up']));
 // Only an empty cluster can become a shard.
 for (const { leader } of [second, third]) await ask(leader, 'FLUSHALL');
 await alone.fillKeys(fill);

@@ -29,6 +29,8 @@ interface Operation {
    * data.
    */
   readonly filledBy?: 'SET' | 'HSET' | 'ZADD' | 'LPUSH' | 'JSON.SET';
+  /** Whether each operation adds to the collection, which must therefore be emptied between measurements. */
+  readonly grows?: true;
   /** A script that each client loads when it connects. */
   readonly script?: string;
   /**
@@ -89,15 +91,15 @@ export const OPERATIONS: Readonly<Record<Verb, Operation>> = {
   SET: { commands: ({ key, value }) => [['SET', key, value]], filledBy: 'SET' },
   GET: { commands: ({ key }) => [['GET', key]], filledBy: 'SET' },
   INCR: { commands: () => [['INCR', `counter:${NUMBER}`]] },
-  LPUSH: { commands: ({ value }) => [['LPUSH', COLLECTION, value]] },
+  LPUSH: { commands: ({ value }) => [['LPUSH', COLLECTION, value]], grows: true },
   LRANGE: { commands: () => [['LRANGE', COLLECTION, '0', '9']], filledBy: 'LPUSH' },
   HSET: { commands: ({ value }) => [['HSET', COLLECTION, MEMBER, value]], filledBy: 'HSET' },
   HGET: { commands: () => [['HGET', COLLECTION, MEMBER]], filledBy: 'HSET' },
   'HSET small': { commands: () => [['HSET', `session:${NUMBER}`, 'user', MEMBER, 'seen', `1${RANDOM}`]] },
-  SADD: { commands: () => [['SADD', COLLECTION, MEMBER + RANDOM]] },
+  SADD: { commands: () => [['SADD', COLLECTION, MEMBER + RANDOM]], grows: true },
   ZADD: { commands: () => [['ZADD', COLLECTION, `1${RANDOM}`, MEMBER]], filledBy: 'ZADD' },
   ZSCORE: { commands: () => [['ZSCORE', COLLECTION, MEMBER]], filledBy: 'ZADD' },
-  XADD: { commands: ({ value }) => [['XADD', COLLECTION, '*', 'field', value]] },
+  XADD: { commands: ({ value }) => [['XADD', COLLECTION, '*', 'field', value]], grows: true },
   'HSET ten': { commands: ({ key }) => [['HSET', key, ...TEN.flatMap((each, at) => [`field${at}`, each])]] },
   'SADD ten': { commands: ({ key }) => [['SADD', key, ...TEN_SHORT]] },
   'ZADD ten': { commands: ({ key }) => [['ZADD', key, ...TEN.flatMap((each, at) => [`${at}`, each])]] },

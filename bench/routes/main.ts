@@ -24,7 +24,7 @@ import { median } from '../results.ts';
 import { untilSteady, WARM_UP_SECONDS_MAX } from '../steady.ts';
 import { ask, isLeader, type Running, startKvorumSystem, startReplicatedRedis } from '../systems.ts';
 import { watchUsage } from '../usage.ts';
-import { OPERATIONS, type Verb, type Workload, workloadOf } from '../workloads.ts';
+import { COLLECTION, OPERATIONS, type Verb, type Workload, workloadOf } from '../workloads.ts';
 import { callerOf, connectHttp, openClient } from './clients.ts';
 
 const ROUTES = ['Redis port', 'gateway', 'HTTP', 'connect()'] as const;
@@ -206,6 +206,7 @@ async function connect({ workload, isBullMq }: Load, system: System, route: Rout
 async function measure({ workload }: Load, subject: Subject, duration: number): Promise<Sample> {
   const { system, route, connections } = subject;
   const { leader, followers, settle } = system.running;
+  if (OPERATIONS[workload.verb].grows) await ask(leader, 'DEL', COLLECTION);
   const processes = [leader, ...followers].map((server) => server.process);
   if (route === 'gateway' && system.gateway !== undefined) processes.push(system.gateway.program.child);
   const watches = processes.map(({ pid }) => watchUsage(pid));

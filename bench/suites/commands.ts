@@ -50,16 +50,10 @@ export async function runWorkloads(
         if (filledBy === 'SET') filledSizes.add(workload.valueBytes);
         await running.settle();
       }
-      await Promise.all(
-        able.map(async ({ system, running }) =>
-          record(
-            report,
-            system.name,
-            workload,
-            await measure(running, workload, report.seconds, warmUpSeconds),
-          ),
-        ),
-      );
+      if (able.length === 0) continue;
+      const runnings = able.map(({ running }) => running);
+      const samples = await measure(runnings, workload, report.seconds, warmUpSeconds);
+      able.forEach(({ system }, at) => record(report, system.name, workload, samples[at] as Sample));
       for (const { system, running } of able) {
         if (system.kind !== 'etcd') await ask(running.leader, 'DEL', COLLECTION);
         await running.settle();
@@ -83,26 +77,36 @@ function supports({ kind, nodes }: System, { verb, atFollowers }: Workload): boo
   return nodes > 1 || !atFollowers;
 }
 
-/** Measures the workload as soon as its cost is steady. */
-export function measure(
-  { connect, leader, followers }: Running,
+/** Loads the systems concurrently, and measures them as soon as their total cost is steady. */
+export async function measure(
+  systems: readonly Running[],
   workload: Workload,
   seconds: number,
   warmUpSeconds: number,
+): Promise<Sample[]> {
+  const samplesOf = (duration: number): Promise<Sample[]> =>
+    Promise.all(systems.map((running) => sampleOf(running, workload, duration)));
+  const costOf = async (window: number): Promise<number> =>
+    (await samplesOf(window)).reduce((sum, sample) => sum + totalCpuOf(sample), 0);
+  await untilSteady(costOf, seconds, warmUpSeconds);
+  return samplesOf(seconds);
+}
+
+async function sampleOf(
+  { connect, leader, followers }: Running,
+  workload: Workload,
+  seconds: number,
 ): Promise<Sample> {
+  if (OPERATIONS[workload.verb].grows) await ask(leader, 'DEL', COLLECTION);
   return withClients(workload, connect, async (run) => {
-    const sampleOf = async (duration: number): Promise<Sample> => {
-      const servers = [leader, ...followers].map((server) => watchUsage(server.process.pid));
-      const generator = watchUsage(process.pid);
-      const timing = await run(randomKeysFor(workload.keys, duration));
-      return {
-        ...timing,
-        generator: generator(timing.operations),
-        servers: servers.map((usage) => usage(timing.operations)),
-      };
+    const servers = [leader, ...followers].map((server) => watchUsage(server.process.pid));
+    const generator = watchUsage(process.pid);
+    const timing = await run(randomKeysFor(workload.keys, seconds));
+    return {
+      ...timing,
+      generator: generator(timing.operations),
+      servers: servers.map((usage) => usage(timing.operations)),
     };
-    await untilSteady(async (window) => totalCpuOf(await sampleOf(window)), seconds, warmUpSeconds);
-    return sampleOf(seconds);
   });
 }
 
