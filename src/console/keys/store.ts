@@ -152,11 +152,13 @@ export function changing(seen: SeenKey, change: Change, done: () => Promise<stri
     // and nothing that the user may not read. The page then compares, and the write depends on the version at
     // which it did.
     let pageCompares = parts.some(({ value, condition }) => condition === null || value.length > PART_BYTES);
+    // The first fallback needs no comparison. So a user who may not write learns that before any conflict.
+    let seenVersion: number | null = null;
     const prepare = async (): Promise<Write> =>
       transactionOf(
         seen,
         pageCompares
-          ? [{ version: await compare() }]
+          ? [{ version: seenVersion ?? (await compare()) }]
           : [sameKey(seen), ...parts.map(({ condition }) => condition).filter((each) => each !== null)],
         calls,
       );
@@ -172,7 +174,8 @@ export function changing(seen: SeenKey, change: Change, done: () => Promise<stri
           throw new Error(ifNothing);
         return done();
       }
-      // The next attempt also finds out what has changed.
+      seenVersion = outcome === null && seen.version !== 0 ? seen.version : null;
+      // After a failed condition, the next attempt also finds out what has changed.
       pageCompares = true;
     }
     throw new Error(OVERTAKEN);
