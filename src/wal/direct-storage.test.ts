@@ -1,4 +1,12 @@
-import { constants, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  constants,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { constants as osConstants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -167,13 +175,17 @@ describe.runIf(await canWriteDirectIn(tmpdir()))('direct writes', () => {
   });
 
   test('do not block the event loop while the disk hangs, and do not wait again after a slow write', async () => {
-    const log = await Log.open('while (isFaulty()) sleep(1); sleep(2);');
+    // The fault must not end before the thread has met it, or the write would be fast.
+    const hangs = join(temporaryDirectory(), 'hangs');
+    const log = await Log.open(
+      `fs.mkdirSync(${JSON.stringify(hangs)}); while (isFaulty()) sleep(1); sleep(2);`,
+    );
     let appended: Promise<boolean> | undefined;
     await log.withFault(async () => {
       const last = log.wal.lastIndex;
       appended = log.append();
       do await nextTurn();
-      while (!isAnyThreadWriting());
+      while (!existsSync(hangs));
       await nextTurn();
       expect([isAnyThreadWriting(), log.wal.lastIndex]).toEqual([true, last]);
     });
